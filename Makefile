@@ -8,9 +8,9 @@ DIR ?= data
 ARGS ?=
 BIN = $(VENV)/bin
 # Some of these are compiled (setup.py names them), and their numbers and those of limits.py in.
-ROOMS = core consensus machines rdb serving storage worker worker/*
+ROOMS = core consensus machines rdb serving/* storage worker worker/*
 COMPILED = pyraft_fast/limits.py $(wildcard $(ROOMS:%=pyraft_fast/%/*.py))
-SOURCES = setup.py pyproject.toml pyraft_fast/version.py $(wildcard ext/* pyraft_fast/*.pxd pyraft_fast/*/*.pxd) $(COMPILED)
+SOURCES = setup.py pyproject.toml pyraft_fast/version.py $(wildcard ext/* pyraft_fast/*.pxd $(ROOMS:%=pyraft_fast/%/*.pxd)) $(COMPILED)
 
 .PHONY: run wheel test test-long check bytecode fix clean bench crash fuzz hunt soak
 

@@ -54,7 +54,7 @@ QUIET = (
 FLAGS += [] if TRACE else [f"-Wno-{name}" for name in QUIET]
 SHARED = sorted(glob("ext/*.h") + glob("ext/*.pxi") + glob("pyraft_fast/**/*.pxd", recursive=True))
 # Each has a .pxd beside it, which says what is compiled how.
-TYPED = sorted(path[:-4] for path in glob("pyraft_fast/*/*.pxd"))
+TYPED = sorted(path[:-4] for path in glob("pyraft_fast/*/**/*.pxd", recursive=True))
 CONSENSUS = [
     *sorted(set(glob("pyraft_fast/core/*.py")) - {"pyraft_fast/core/__init__.py"}),
     "pyraft_fast/consensus/diskwork.py",
@@ -81,28 +81,28 @@ HANDLERS = [
     "pyraft_fast/rdb/streams.py",
     "pyraft_fast/rdb/values.py",
     "pyraft_fast/rdb/writing.py",
-    "pyraft_fast/worker/channels.py",
-    "pyraft_fast/worker/expiry.py",
-    "pyraft_fast/worker/hashes.py",
-    "pyraft_fast/worker/keys.py",
-    "pyraft_fast/worker/lists.py",
+    "pyraft_fast/worker/notifications/channels.py",
+    "pyraft_fast/worker/commands/expiry.py",
+    "pyraft_fast/worker/commands/hashes.py",
+    "pyraft_fast/worker/commands/keys.py",
+    "pyraft_fast/worker/commands/lists.py",
     "pyraft_fast/worker/lua/engine.py",
     "pyraft_fast/worker/lua/values.py",
-    "pyraft_fast/worker/picks.py",
-    "pyraft_fast/worker/publishing.py",
-    "pyraft_fast/worker/scripts.py",
-    "pyraft_fast/worker/sets.py",
-    "pyraft_fast/worker/store.py",
-    "pyraft_fast/worker/stream_groups.py",
-    "pyraft_fast/worker/stream_ids.py",
-    "pyraft_fast/worker/stream_reads.py",
-    "pyraft_fast/worker/streams.py",
-    "pyraft_fast/worker/strings.py",
+    "pyraft_fast/worker/commands/picks.py",
+    "pyraft_fast/worker/commands/publishing.py",
+    "pyraft_fast/worker/commands/scripts.py",
+    "pyraft_fast/worker/commands/sets.py",
+    "pyraft_fast/worker/data/store.py",
+    "pyraft_fast/worker/commands/stream_groups.py",
+    "pyraft_fast/worker/commands/stream_ids.py",
+    "pyraft_fast/worker/commands/stream_reads.py",
+    "pyraft_fast/worker/commands/streams.py",
+    "pyraft_fast/worker/commands/strings.py",
     "pyraft_fast/worker/types/blocks.py",
     "pyraft_fast/worker/types/streams.py",
     "pyraft_fast/worker/words.py",
-    "pyraft_fast/worker/zrange.py",
-    "pyraft_fast/worker/zsets.py",
+    "pyraft_fast/worker/commands/zrange.py",
+    "pyraft_fast/worker/commands/zsets.py",
 ]
 # What works for every command or batch, functions of mypyc among it. These files get -O2. It takes
 # the C compiler nearly twice as long as -O1, and spares them 5 to 15 % of their instructions.

@@ -5,13 +5,13 @@
 # handler sets is looked at where it is set, and raises there. What it changes in place, in a
 # container that it fetched, shows when it is done.
 #
-# Here is the quick way of what is in order. `worker.keeping` has the rest: it says what is wrong,
+# Here is the quick way of what is in order. `worker.data.keeping` has the rest: it says what is wrong,
 # puts back what was there before, and copies.
 
 cdef enum:
     FEW = 8  # entries
     SMALL = 64
-    NESTED_MAX = 100  # containers inside each other, as `worker.codes` writes them
+    NESTED_MAX = 100  # containers inside each other, as `worker.data.codes` writes them
     PLACES_MAX = 1 << 17  # of containers with several, before they count as nested without end
 
 

@@ -1,6 +1,6 @@
 /* A value of the data as one run of bytes: what lies under a key that nobody has asked for lately.
  *
- * It holds a type code and msgpack bytes, as a snapshot does (worker/codes.py). It refers to nothing,
+ * It holds a type code and msgpack bytes, as a snapshot does (worker/data/codes.py). It refers to nothing,
  * so Python's garbage collector never looks at it, and it costs 21 bytes beside its own. Only
  * `_entry` makes them; who knows the type may read `code`, `size` and `data` without a reference. */
 #ifndef PYRAFT_FAST_PACKED_VALUE_H

@@ -19,7 +19,7 @@ from typing import Final, NoReturn, TypeVar
 
 from pyraft_fast.future import Future, in_thread
 from pyraft_fast.life import Life
-from pyraft_fast.serving.signals import LOOK_SECONDS, looking, on_signals
+from pyraft_fast.serving.process.signals import LOOK_SECONDS, looking, on_signals
 
 ENDING: Final = (signal.SIGTERM, signal.SIGHUP)  # Python itself makes an exception of SIGINT
 SelfT = TypeVar("SelfT", bound="Embedded")

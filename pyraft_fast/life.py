@@ -14,15 +14,15 @@ from typing import TYPE_CHECKING, Final
 from pyraft_fast.address import parse_address
 from pyraft_fast.errors import NoAnswer, RaftException, StartError
 from pyraft_fast.machines.feed import Feed
-from pyraft_fast.serving import forks, startup
-from pyraft_fast.serving.ending import Ending
-from pyraft_fast.serving.engine import Engine
-from pyraft_fast.serving.exits import Exit, is_heard, say
-from pyraft_fast.serving.roles import LETTERS
-from pyraft_fast.serving.signals import on_signals, wait_for_end
+from pyraft_fast.serving.process import forks, startup
+from pyraft_fast.serving.process.ending import Ending
+from pyraft_fast.serving.process.engine import Engine
+from pyraft_fast.serving.process.exits import Exit, is_heard, say
+from pyraft_fast.serving.process.signals import on_signals, wait_for_end
+from pyraft_fast.serving.replica.roles import LETTERS
 from pyraft_fast.settings import Settings
 from pyraft_fast.tasks.keeper import Keeper
-from pyraft_fast.worker.view import DataView
+from pyraft_fast.worker.data.view import DataView
 from pyraft_fast.worker.worker import Worker
 
 if TYPE_CHECKING:

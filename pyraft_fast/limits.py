@@ -23,7 +23,7 @@ SCRIPT_TEXT_BYTES_MAX: Final = 64 * MIB  # that string.rep makes
 SCRIPTS_BYTES_MAX: Final = 16 * MIB  # that are kept for EVALSHA
 LIBRARIES_BYTES_MAX: Final = 4 * MIB  # of functions, all together
 
-# Writes that are sent again until they are answered; see `worker.once`
+# Writes that are sent again until they are answered; see `worker.commands.once`
 SESSIONS_MAX: Final = 100_000  # of clients, with one write under way each
 ANSWERS_BYTES_MAX: Final = 64 * MIB  # that are kept for them; then long ones go
 ANSWER_BYTES_MAX: Final = 16 * MIB  # of one that is kept

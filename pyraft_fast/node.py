@@ -27,14 +27,14 @@ from pyraft_fast.machines.feed import Position, read_position
 from pyraft_fast.machines.following import Changes, Condition, until
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.peer import Peer
-from pyraft_fast.serving.engine import Engine
-from pyraft_fast.serving.load import import_snapshot
+from pyraft_fast.serving.process.engine import Engine
+from pyraft_fast.serving.process.restoring import import_snapshot
 from pyraft_fast.settings import Settings
 from pyraft_fast.tasks.keeper import Keeper
 from pyraft_fast.tasks.lease import Lease
+from pyraft_fast.worker.admin.config import change_settings, show_settings
 from pyraft_fast.worker.base_worker import BaseWorker
-from pyraft_fast.worker.codes import DATABASE, KEYLESS
-from pyraft_fast.worker.config import change_settings, show_settings
+from pyraft_fast.worker.data.codes import DATABASE, KEYLESS
 from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.worker import MergedWorker, Worker
 

@@ -632,7 +632,7 @@ class Settings:
     # What people do not set
     load: str = field(default="", init=False)  # the backup that a new cluster begins with, named
     alone_in_list: bool = field(default=False, init=False)  # a list named this node only
-    hints: dict[str, str] = field(default_factory=dict, init=False)  # worker/parameters.py
+    hints: dict[str, str] = field(default_factory=dict, init=False)  # worker/admin/parameters.py
     on_change: Callable[[], None] = field(default_factory=lambda: _nothing, init=False)
     ring_bytes: int = field(default=RING_BYTES, init=False)
     segment_bytes: int = field(default=SEGMENT_BYTES, init=False)

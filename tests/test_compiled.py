@@ -36,7 +36,7 @@ SOURCES: Final = sorted(
     }
     - {ROOT / "pyraft_fast" / "core" / "__init__.py"}
 )
-TYPED: Final = sorted((ROOT / "pyraft_fast").glob("*/*.pxd"))  # each beside what Cython compiles
+TYPED: Final = sorted((ROOT / "pyraft_fast").glob("*/**/*.pxd"))  # beside what Cython compiles
 REPLACED: Final = (  # bounds that they lower, or parts that they replace
     "tests/core/test_uncommitted.py::test_the_number_of_entries_is_bounded_too",
     "tests/worker/test_commands.py::test_values_past_the_bulk_limit_are_refused",
@@ -137,7 +137,7 @@ def names(body: list[ast.stmt]) -> list[ast.Name]:
 def test_tests_run_the_sources() -> None:
     from pyraft_fast.consensus import driver
     from pyraft_fast.core import raft
-    from pyraft_fast.serving import connection
+    from pyraft_fast.serving.clients import connection
 
     assert connection.__file__.endswith(".py")
     assert driver.__file__.endswith(".py")

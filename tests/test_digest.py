@@ -20,9 +20,9 @@ from hypothesis import strategies as st
 
 from pyraft_fast import _entry
 from pyraft_fast._digest import Keyspace, Noted, Notes, digest, mix
-from pyraft_fast.serving.row import Row
-from pyraft_fast.worker.codes import freeze, thaw
-from pyraft_fast.worker.store import Store
+from pyraft_fast.serving.replica.row import Row
+from pyraft_fast.worker.data.codes import freeze, thaw
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast.worker.types.sets import Members
 from tests.twins import digest_twin

@@ -85,42 +85,32 @@ BACKWARDS: dict[str, tuple[set[str], str]] = {
     "core.state": (
         {"core.leases", "core.reads"}, "parts of the state, which look at the rest",
     ),
-    "serving.connection": (
-        {"serving.connection_commands", "serving.dispatch", "serving.monitoring",
-         "serving.permissions",
-         "serving.subscribing", "serving.tracking", "serving.tracking_commands",
-         "serving.transactions"},
+    "serving.clients.connection": (
+        {"serving.clients.connection_commands", "serving.clients.dispatch",
+         "serving.clients.monitoring", "serving.clients.permissions",
+         "serving.clients.subscribing", "serving.clients.tracking",
+         "serving.clients.tracking_commands", "serving.clients.transactions"},
         "what is done for a connection gets it as it is: a protocol would repeat all its fields",
     ),
-    "serving.dispatch": (
-        {"serving.subscribing", "serving.transactions"},
+    "serving.clients.dispatch": (
+        {"serving.clients.subscribing", "serving.clients.transactions"},
         "they take commands in place of the desk, which hands itself over",
     ),
-    "serving.service": ({"serving.stopping"}, "the steps of an end are those of the service"),
+    "serving.process.service": (
+        {"serving.process.stopping"}, "the steps of an end are those of the service",
+    ),
     "consensus.driver": (
         {"consensus.fetching", "consensus.room"}, "parts of the driver, which look at the rest",
     ),
-    "worker.store": (
-        {"worker.acl.users", "worker.changes", "worker.databases", "worker.events",
-         "worker.watches"},
+    "worker.data.store": (
+        {"worker.acl.users", "worker.notifications.changes", "worker.data.databases",
+         "worker.notifications.events", "worker.data.watches"},
         "parts of the store, which look at the rest",
     ),
-    "worker.databases": ({"worker.acl.users"}, "users lie in one of them"),
+    "worker.data.databases": ({"worker.acl.users"}, "users lie in one of them"),
 }  # fmt: skip
 
 
-# Modules of serving. The front has the clients: ports, connections, who speaks, who waits. What is
-# not named here is the shard: the log, the data, reads, snapshots. One front may serve several.
-FRONT: set[str] = {
-    "accepting", "connection", "connection_commands", "dispatch", "monitoring", "parked",
-    "permissions", "ports", "removal", "secured", "shown", "silence", "slow_log", "subscribing",
-    "switching", "tracking", "tracking_commands", "transactions", "waiting", "watching",
-}  # fmt: skip
-# These join the two, and see to the life of the process.
-LIFE: set[str] = {
-    "child", "ending", "engine", "exits", "exposed", "facts", "forks", "load", "observing",
-    "service", "signals", "startup", "stopping",
-}  # fmt: skip
 SOCKETS: set[str] = {"socket", "socketserver", "ssl"}
 
 
@@ -210,15 +200,14 @@ def test_modules_import_in_one_direction() -> None:
 
 
 def test_a_shard_knows_neither_its_front_nor_sockets() -> None:
-    paths = {path.stem: path for path in (PACKAGE / "serving").glob("*.py")}
-    assert paths.keys() >= FRONT | LIFE
-    for name in paths.keys() - LIFE:
-        above = LIFE if name in FRONT else LIFE | FRONT
-        found = {target for target, _ in arrows(paths[name])}
-        found &= {f"serving.{other}" for other in above}
-        if name not in FRONT:
-            found |= {target for target, _ in imports(paths[name])} & SOCKETS
-        assert not found, f"serving/{name}.py imports {found}: does it stand in the right place?"
+    for path in (PACKAGE / "serving").rglob("*.py"):
+        if path.parent.name == "process":
+            continue
+        found = {target for target, _ in arrows(path) if target.startswith("serving.process")}
+        if path.parent.name != "clients":
+            found |= {target for target, _ in arrows(path) if target.startswith("serving.clients")}
+            found |= {target for target, _ in imports(path)} & SOCKETS
+        assert not found, f"{name_of(path)} imports {found}: is it in the right folder?"
 
 
 @pytest.mark.parametrize(

@@ -63,7 +63,7 @@ def test_sdist_holds_all_sources_and_nothing_built(parcels: tuple[Path, Path]) -
         "Dockerfile", "Makefile", "README.md", "ARCHITECTURE.md", "CHANGELOG.md", "LICENSE",
         "docs/performance.md",
         "examples/plain_node.py", "tests/process/cluster.py", "tools/prepare.sh",
-        "pyraft_fast/py.typed", "pyraft_fast/serving/row.pxd",
+        "pyraft_fast/py.typed", "pyraft_fast/serving/replica/row.pxd",
     }  # fmt: skip
     assert wanted <= names, wanted - names
     assert not [name for name in names if re.search(r"\.(so|pyc|o)$|__pycache__", name)]

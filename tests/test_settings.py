@@ -15,7 +15,7 @@ import pytest
 from pyraft_fast import RaftNode, raft
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.settings import SETTINGS, Settings
-from pyraft_fast.worker.config import change_settings
+from pyraft_fast.worker.admin.config import change_settings
 
 OPERATIONS = Path(__file__).resolve().parents[1] / "docs" / "operations.md"
 HERE = ("1", "127.0.0.1:5010")

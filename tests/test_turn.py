@@ -18,10 +18,10 @@ import tests
 from pyraft_fast import _entry
 from pyraft_fast._resp import encode_command
 from pyraft_fast.errors import ClusterDown, InvariantError, RaftException
-from pyraft_fast.serving.apply import RIDING, NodeFailure
-from pyraft_fast.serving.bounds import bounds
-from pyraft_fast.serving.origin import Origin
-from pyraft_fast.serving.rounds import Rounds
+from pyraft_fast.serving.replica.apply import RIDING, NodeFailure
+from pyraft_fast.serving.replica.bounds import bounds
+from pyraft_fast.serving.replica.origin import Origin
+from pyraft_fast.serving.replica.rounds import Rounds
 from tests.samples import IS_LONG
 from tests.turn_script import script
 from tests.turn_world import LOW_BOUNDS, ME, START, World

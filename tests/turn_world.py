@@ -17,16 +17,16 @@ from pyraft_fast import _entry
 from pyraft_fast._hub import Stream
 from pyraft_fast.errors import ClusterDown, CommandError, TryAgain, Uncertain
 from pyraft_fast.future import Future
-from pyraft_fast.serving.apply import Applier
-from pyraft_fast.serving.connection import Connection
-from pyraft_fast.serving.dispatch import Desk
-from pyraft_fast.serving.origin import Origin
-from pyraft_fast.serving.propose import Proposer
-from pyraft_fast.serving.rounds import ReadGroup
-from pyraft_fast.serving.row import Row
-from pyraft_fast.serving.timing import Stopwatch, Tally
-from pyraft_fast.serving.transactions import Transaction
-from pyraft_fast.worker.channels import Channels
+from pyraft_fast.serving.clients.connection import Connection
+from pyraft_fast.serving.clients.dispatch import Desk
+from pyraft_fast.serving.clients.transactions import Transaction
+from pyraft_fast.serving.replica.apply import Applier
+from pyraft_fast.serving.replica.origin import Origin
+from pyraft_fast.serving.replica.propose import Proposer
+from pyraft_fast.serving.replica.rounds import ReadGroup
+from pyraft_fast.serving.replica.row import Row
+from pyraft_fast.serving.replica.timing import Stopwatch, Tally
+from pyraft_fast.worker.notifications.channels import Channels
 
 LOW_BOUNDS = {
     "batch_bytes_soft": 60,

@@ -70,7 +70,7 @@ READ: Final = Kind(is_read=True)
 
 
 class Session:
-    """One write after the other; see `worker.once`."""
+    """One write after the other; see `worker.commands.once`."""
 
     __slots__ = ("name", "number", "until_ms")
 

@@ -19,9 +19,9 @@ from pyraft_fast.machines.purity import check_pure
 from pyraft_fast.machines.running import Run
 from pyraft_fast.machines.shape import VERSION, Method, Shape, shape_of
 from pyraft_fast.machines.state import StoredDict, StoredFields, Work
-from pyraft_fast.worker.databases import LEVEL
+from pyraft_fast.worker.data.databases import LEVEL
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.marks import Stated, mark
-from pyraft_fast.worker.store import Store
 from pyraft_fast.worker.waiting import Wait
 from pyraft_fast.worker.words import Handler, Words
 

@@ -23,7 +23,7 @@ from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.table import Table
 
 if TYPE_CHECKING:
-    from pyraft_fast.worker.store import Store
+    from pyraft_fast.worker.data.store import Store
 
 GONE: Final = object()  # in place of a value that was removed
 NONE: Final = object()  # in place of an argument that was not given

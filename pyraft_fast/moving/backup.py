@@ -21,7 +21,7 @@ from pyraft_fast.moving.progress import Progress, size_of
 from pyraft_fast.storage.disk import OS_DISK, failed
 from pyraft_fast.storage.names import TEMPORARY
 from pyraft_fast.storage.snapshot import Meta, verify_snapshot
-from pyraft_fast.worker.agreement import read_agreement
+from pyraft_fast.worker.data.agreement import read_agreement
 from pyraft_fast.worker.words import raw
 
 POLL_SECONDS: Final = 0.05  # while the node writes its snapshot

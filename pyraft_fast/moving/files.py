@@ -17,11 +17,11 @@ from pyraft_fast.rdb.files import CHECK_BYTES, HEAD_BYTES, NAMES, Entry, Library
 from pyraft_fast.rdb.payload import dump_libraries, dump_value
 from pyraft_fast.rdb.reader import Reader
 from pyraft_fast.storage import snapshot
-from pyraft_fast.worker import codes
 from pyraft_fast.worker.acl.users import STORE as USERS
-from pyraft_fast.worker.agreement import read_agreement
-from pyraft_fast.worker.dumping import value_of
-from pyraft_fast.worker.once import ANSWERS, SESSIONS
+from pyraft_fast.worker.commands.dumping import value_of
+from pyraft_fast.worker.commands.once import ANSWERS, SESSIONS
+from pyraft_fast.worker.data import codes
+from pyraft_fast.worker.data.agreement import read_agreement
 from pyraft_fast.worker.words import raw
 
 UNCHECKED: Final = bytes(CHECK_BYTES)

@@ -2,7 +2,7 @@
 
 That start founds a new cluster, with an id of its own, which no node of the old one can join with
 its files. Members, terms and sessions are those of the new cluster; deadlines go on by the wall
-clock, so what ended meanwhile is gone. See `serving.load`.
+clock, so what ended meanwhile is gone. See `serving.process.restoring`.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from typing import Final, TextIO
 
 from pyraft_fast.address import check_nid
 from pyraft_fast.errors import StartError, StorageError
-from pyraft_fast.serving.load import has_log, restore
-from pyraft_fast.serving.startup import clean_folder, make_folder
+from pyraft_fast.serving.process.restoring import has_log, restore
+from pyraft_fast.serving.process.startup import clean_folder, make_folder
 from pyraft_fast.storage import names
 from pyraft_fast.storage.lock import lock_folder
 

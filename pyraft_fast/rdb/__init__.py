@@ -5,8 +5,8 @@ and `streams` the types, `writing` the way back. `payload` is what DUMP and REST
 a whole file.
 
 A value is its type, as TYPE names it, and plain data: a text, a list of texts, a dict, for a sorted
-set a list of members and scores in turn, for a stream what `worker.stream_codes` makes of it. Texts
-are str, as all words are here.
+set a list of members and scores in turn, for a stream what `worker.data.stream_codes` makes of it.
+Texts are str, as all words are here.
 
 Source: https://rdb.fnordig.de/file_format.html and the files of redis-server.
 """

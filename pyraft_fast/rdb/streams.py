@@ -1,4 +1,4 @@
-"""Streams in Redis' format, to what `worker.stream_codes` makes of one and back.
+"""Streams in Redis' format, to what `worker.data.stream_codes` makes of one and back.
 
 A stream is a row of listpacks, each under the id of its first entry. Such a listpack begins with a
 head: how many entries there are, how many were deleted, the fields of the first one, 0. An entry is

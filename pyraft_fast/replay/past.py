@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from pyraft_fast._entry import HEADER_SIZE, KIND_CONFIG, KIND_RESET, header
 from pyraft_fast.errors import ConfigError, DamagedFile
-from pyraft_fast.serving.members import Members, read_members
+from pyraft_fast.serving.replica.members import Members, read_members
 from pyraft_fast.storage import names
 from pyraft_fast.storage.disk import OsDisk, failed
 from pyraft_fast.storage.groups import Broken, parse_group

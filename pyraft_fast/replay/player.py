@@ -23,15 +23,15 @@ from pyraft_fast.replay.past import Past
 from pyraft_fast.replay.showing import held_by
 from pyraft_fast.replay.states import blocks, words_of
 from pyraft_fast.replay.watching import Trace, Watch, Words
-from pyraft_fast.serving.apply import Applier, NodeFailure
 from pyraft_fast.serving.callbacks import Callbacks
-from pyraft_fast.serving.engine import Engine
-from pyraft_fast.serving.row import UNLIMITED, Row
-from pyraft_fast.serving.service import Service
-from pyraft_fast.serving.track import OFF, Track
-from pyraft_fast.serving.treaty import Consensus, Events
+from pyraft_fast.serving.divergence.running_digest import OFF, Track
+from pyraft_fast.serving.process.engine import Engine
+from pyraft_fast.serving.process.service import Service
+from pyraft_fast.serving.replica.apply import Applier, NodeFailure
+from pyraft_fast.serving.replica.consensus_link import Consensus, Events
+from pyraft_fast.serving.replica.row import UNLIMITED, Row
 from pyraft_fast.storage.parts import hashable
-from pyraft_fast.worker.agreement import SYSTEM_OFFSET
+from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
 
 READY: Final = b"ready"  # the program has come to the start of its node
 END: Final = b""  # of blocks

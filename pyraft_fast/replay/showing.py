@@ -17,8 +17,8 @@ from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.storage.dump import one_line, shown_word
 from pyraft_fast.storage.snapshot import read_items
-from pyraft_fast.worker.codes import ABSENT, DATABASE, freeze, thaw
-from pyraft_fast.worker.store import Store
+from pyraft_fast.worker.data.codes import ABSENT, DATABASE, freeze, thaw
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet
 
 PACKED_BYTES_MAX: Final = 4 << 20  # of a value that is looked into; of a longer one the text counts

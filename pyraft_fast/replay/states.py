@@ -16,7 +16,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.replay.showing import by_database
 from pyraft_fast.storage.parts import hashable
 from pyraft_fast.storage.snapshot import read_items
-from pyraft_fast.worker.store import Store
+from pyraft_fast.worker.data.store import Store
 
 BLOCK_KEYS: Final = 1024
 Word: TypeAlias = tuple[Any, int]  # of a key

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any, Final, TypeAlias
 
 from pyraft_fast._digest import Keyspace, Notes, digest, mix
-from pyraft_fast.worker.store import Store
+from pyraft_fast.worker.data.store import Store
 
 Keys: TypeAlias = list[Any]
 

@@ -1,7 +1,8 @@
 """What is written down of every command while the log runs.
 
-A `Watch` takes the place of the digests that a node makes of some entries (`serving.track`): it has
-the same notes of touched keys, but of every command, and hears what it answers.
+A `Watch` takes the place of the digests that a node makes of some entries
+(`serving.divergence.running_digest`): it has the same notes of touched keys, but of every command,
+and hears what it answers.
 """
 
 from __future__ import annotations
@@ -15,9 +16,9 @@ from pyraft_fast._entry import crc32c
 from pyraft_fast._resp import encode
 from pyraft_fast.replay.showing import command_line, held_by, name_of, pack_value
 from pyraft_fast.replay.touching import Touching
-from pyraft_fast.serving.row import UNLIMITED, Row
-from pyraft_fast.serving.track import ALL, Track
-from pyraft_fast.worker.store import Store
+from pyraft_fast.serving.divergence.running_digest import ALL, Track
+from pyraft_fast.serving.replica.row import UNLIMITED, Row
+from pyraft_fast.worker.data.store import Store
 
 BLOCK_WORDS: Final = 3 * 4096
 WIDE: Final = 3  # the protocol version that tells most types apart

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from typing import Any, Protocol
 
-from pyraft_fast.worker.store import Store
+from pyraft_fast.worker.data.store import Store
 
 logger = logging.getLogger(__name__)
 

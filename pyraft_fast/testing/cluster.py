@@ -22,7 +22,7 @@ from pyraft_fast.machines.calls import Ask, Calls
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import shape_of
 from pyraft_fast.node import RaftNode
-from pyraft_fast.serving.dispatch import Call
+from pyraft_fast.serving.clients.dispatch import Call
 from pyraft_fast.testing.elsewhere import NotRun, elsewhere
 from pyraft_fast.testing.entries import Entries, Saved
 from pyraft_fast.testing.history import History
@@ -31,7 +31,7 @@ from pyraft_fast.testing.replay import play
 from pyraft_fast.testing.replica import Replica
 from pyraft_fast.testing.report import Differs, text_of
 from pyraft_fast.testing.timeline import Timeline
-from pyraft_fast.worker.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
+from pyraft_fast.worker.data.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
 
 M = TypeVar("M", bound=Machine)
 BEGINNING: Final = datetime(2026, 1, 1, tzinfo=timezone.utc)

@@ -16,9 +16,9 @@ from pyraft_fast.machines.guard import ImpureWrite, guarding
 from pyraft_fast.replay.showing import TEXT, Held, held_by, pack_value
 from pyraft_fast.replay.touching import Touching
 from pyraft_fast.replay.watching import Function
-from pyraft_fast.serving.row import UNLIMITED, Row
-from pyraft_fast.worker.codes import PLAIN
-from pyraft_fast.worker.store import Store
+from pyraft_fast.serving.replica.row import UNLIMITED, Row
+from pyraft_fast.worker.data.codes import PLAIN
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.waiting import Wait
 
 ADDRESS: Final = re.compile(r" at 0x[0-9a-f]+")  # of an object that nobody can send

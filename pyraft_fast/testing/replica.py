@@ -1,8 +1,8 @@
 """One node of a cluster that lives in a test: the parts of a real one, without port and process.
 
 Commands go in at the desk, writes into batches, reads wait for their round, callers wait until
-something is there: all as in `serving.service`. What is left out is what a test has no use for:
-connections, clocks that differ, and nodes of other versions.
+something is there: all as in `serving.process.service`. What is left out is what a test has no use
+for: connections, clocks that differ, and nodes of other versions.
 """
 
 from __future__ import annotations
@@ -16,25 +16,25 @@ from pyraft_fast.errors import ClusterDown, CommandError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.node import RaftNode
 from pyraft_fast.replay.watching import Watch
-from pyraft_fast.serving.apply import Applier
-from pyraft_fast.serving.connection_commands import COMMANDS
-from pyraft_fast.serving.dispatch import Call, Desk
-from pyraft_fast.serving.engine import Engine
-from pyraft_fast.serving.facts import gather
-from pyraft_fast.serving.origin import Origin
-from pyraft_fast.serving.programs import is_built_in
-from pyraft_fast.serving.propose import SWEEP_SECONDS, Proposer
-from pyraft_fast.serving.reads import ReadGate
-from pyraft_fast.serving.roles import LETTERS, NO_ROLE
-from pyraft_fast.serving.rows import Rows
-from pyraft_fast.serving.versions import Versions
-from pyraft_fast.serving.waiting import Waits
+from pyraft_fast.serving.clients.connection_commands import COMMANDS
+from pyraft_fast.serving.clients.dispatch import Call, Desk
+from pyraft_fast.serving.clients.waiting import Waits
+from pyraft_fast.serving.process.engine import Engine
+from pyraft_fast.serving.process.facts import gather
+from pyraft_fast.serving.replica.apply import Applier
+from pyraft_fast.serving.replica.origin import Origin
+from pyraft_fast.serving.replica.propose import SWEEP_SECONDS, Proposer
+from pyraft_fast.serving.replica.reads import ReadGate
+from pyraft_fast.serving.replica.roles import LETTERS, NO_ROLE
+from pyraft_fast.serving.replica.rows import Rows
+from pyraft_fast.serving.upgrades.programs import is_built_in
+from pyraft_fast.serving.upgrades.versions import Versions
 from pyraft_fast.storage.disk import OsDisk
 from pyraft_fast.storage.snapshot import write_snapshot
 from pyraft_fast.testing.history import History, Recorder
 from pyraft_fast.testing.programs import BuiltIn, Program
-from pyraft_fast.worker.agreement import SYSTEM_OFFSET
-from pyraft_fast.worker.copies import copied
+from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
+from pyraft_fast.worker.data.copies import copied
 from pyraft_fast.worker.worker import MergedWorker
 
 PORT: Final = 5010  # in the names of nodes; nobody listens there

@@ -1,4 +1,4 @@
-"""Every metric of a node: its name, what it means, and which fact of `serving.observing` it shows.
+"""Every metric of a node: its name, its meaning and its source in `serving.process.observing`.
 
 `COLUMNS` of docs/monitoring.md, the dashboard and the alerts are held to this table by tests.
 """
@@ -70,14 +70,14 @@ def _called(facts: Facts) -> Iterator[tuple[str, Any]]:
 
 
 def _handler_seconds(facts: Facts) -> Samples:
-    """Of a sample of runs; see `serving.timing`."""
+    """Of a sample of runs; see `serving.replica.timing`."""
     for name, tally in sorted(facts["tallies"].items()):
         if tally.times.count:
             yield (name,), tally.times.sum_ns / NS
 
 
 def _times(name: str) -> Callable[[Facts], tuple[list[tuple[float, int]], float]]:
-    """The classes and the sum of a `serving.timing.Times`."""
+    """The classes and the sum of a `serving.replica.timing.Times`."""
 
     def read(facts: Facts) -> tuple[list[tuple[float, int]], float]:
         ends = facts[name].ends()

@@ -69,7 +69,7 @@ class Node(Protocol):
         """Whether its serving loop lives."""
 
     def observe(self) -> Future:
-        """The facts of `serving.observing`."""
+        """The facts of `serving.process.observing`."""
 
     def may_look(self, name: str, password: str) -> bool:
         """Whether this user may see them."""

@@ -13,19 +13,10 @@ from typing import Any, Final
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status, Verbatim
 from pyraft_fast.version import VERSION
-from pyraft_fast.worker import (
-    cluster,
-    command,
-    config,
-    eviction,
-    info,
-    once,
-    publishing,
-    raft_control,
-    sentinel,
-)
 from pyraft_fast.worker.acl import acting
 from pyraft_fast.worker.acl import commands as acl
+from pyraft_fast.worker.admin import cluster, command, config, info, raft_control, sentinel
+from pyraft_fast.worker.commands import eviction, once, publishing
 from pyraft_fast.worker.records import Commands
 from pyraft_fast.worker.words import (
     Words,

@@ -18,8 +18,8 @@ from pyraft_fast.errors import HandlerError, NoPerm, RaftException
 from pyraft_fast.protocol.replies import Map, Status
 from pyraft_fast.protocol.resp import resp_io
 from pyraft_fast.worker.acl.users import DEFAULT, Users
-from pyraft_fast.worker.info import REDIS_VERSION
-from pyraft_fast.worker.passwords import authenticate, greet, no_auth
+from pyraft_fast.worker.admin.info import REDIS_VERSION
+from pyraft_fast.worker.admin.passwords import authenticate, greet, no_auth
 from pyraft_fast.worker.table import Row, http_error, is_http, unknown_command
 
 logger = logging.getLogger("pyraft_fast.worker")

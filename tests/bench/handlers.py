@@ -21,7 +21,7 @@ from pyraft_fast.bench.cas_node import do_cas
 from pyraft_fast.bench.load import LIST_LENGTH
 from pyraft_fast.bench.works import DATA, RANDOM, WORKS, value
 from pyraft_fast.node import RaftNode
-from pyraft_fast.serving.apply import Applier
+from pyraft_fast.serving.replica.apply import Applier
 from tests.serving.rows_of import rows_of
 
 RECORD = 300

@@ -22,8 +22,8 @@ from pyraft_fast import _resp
 from pyraft_fast._hub import Stream
 from pyraft_fast.link.loop import new_loop
 from pyraft_fast.serving.callbacks import Callbacks
-from pyraft_fast.serving.connection import Connection
-from pyraft_fast.serving.service import Service
+from pyraft_fast.serving.clients.connection import Connection
+from pyraft_fast.serving.process.service import Service
 from tests.serving.fake import FakeConsensus, FakeNode
 
 

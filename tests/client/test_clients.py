@@ -25,8 +25,8 @@ from pyraft_fast.errors import (
     WrongPass,
     WrongType,
 )
-from pyraft_fast.serving import connection_commands
-from pyraft_fast.worker import once
+from pyraft_fast.serving.clients import connection_commands
+from pyraft_fast.worker.commands import once
 from tests.client.proxy import Proxy
 from tests.client.ways import WAYS
 from tests.serving.fake import FakeNode, eventually, running, service

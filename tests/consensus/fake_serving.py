@@ -18,7 +18,7 @@ from pyraft_fast import _entry
 from pyraft_fast.link import pipe
 from pyraft_fast.link.ring import clear
 from pyraft_fast.link.spawn import Child, start_child
-from pyraft_fast.serving.sessions import FRESH, Sessions
+from pyraft_fast.serving.replica.sessions import FRESH, Sessions
 from pyraft_fast.storage import snapshot as snapshots
 
 WAIT_SECONDS = 60.0

@@ -21,7 +21,7 @@ from pyraft_fast.core.membership import LEARNER, VOTER, Member, Membership
 from pyraft_fast.core.work import HardState
 from pyraft_fast.errors import ConfigError, DamagedFile, StartError, StorageError
 from pyraft_fast.limits import KIB
-from pyraft_fast.serving.startup import clean_folder
+from pyraft_fast.serving.process.startup import clean_folder
 from pyraft_fast.settings import Settings
 from pyraft_fast.storage.disk import OS_DISK, Disk
 from pyraft_fast.storage.lock import lock_folder

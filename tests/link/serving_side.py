@@ -14,9 +14,9 @@ from typing import Any
 
 from pyraft_fast import _entry
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving import shard as shard_module
-from pyraft_fast.serving.roles import NO_ROLE
-from pyraft_fast.serving.shard import Shard
+from pyraft_fast.serving.replica import shard as shard_module
+from pyraft_fast.serving.replica.roles import NO_ROLE
+from pyraft_fast.serving.replica.shard import Shard
 from pyraft_fast.serving.soon import Soon
 from tests.link.played import OTHER, OWN, Cluster, Files, Loop, Session, idle
 
@@ -33,7 +33,7 @@ class Batch:
 
 
 class Proposals:
-    """What `serving.propose.Proposer` sends, without its commands and clocks."""
+    """What `serving.replica.propose.Proposer` sends, without its commands and clocks."""
 
     def __init__(self) -> None:
         self.start = 0

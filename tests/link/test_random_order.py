@@ -9,7 +9,8 @@ import os
 
 import pytest
 
-from pyraft_fast.serving import child, shard
+from pyraft_fast.serving.process import child
+from pyraft_fast.serving.replica import shard
 from tests.link.world import World
 
 SEEDS = int(os.environ.get("PYRAFT_FAST_LINK_SEEDS", "100"))

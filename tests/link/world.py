@@ -12,8 +12,8 @@ from random import Random
 from types import SimpleNamespace
 from typing import Any
 
-from pyraft_fast.serving import child as child_module
-from pyraft_fast.serving.child import ConsensusChild
+from pyraft_fast.serving.process import child as child_module
+from pyraft_fast.serving.process.child import ConsensusChild
 from tests.link.consensus_side import ME, PEER, Chief, Log, Process
 from tests.link.played import SLOT_SIZES, Cluster, Files
 from tests.link.serving_side import Server

@@ -14,7 +14,7 @@ import pytest
 
 from pyraft_fast import Machine, RaftNode, read, write
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
-from pyraft_fast.worker.agreement import Agreement
+from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.marks import marks_of
 from pyraft_fast.worker.waiting import Wait
 from tests.machines.orders import Order, Orders, SoldOut, State, Stock

@@ -17,7 +17,7 @@ from pyraft_fast.machines import feed as feeds
 from pyraft_fast.machines.feed import Feed, Position, read_position
 from pyraft_fast.machines.following import Change, Changes
 from pyraft_fast.machines.table import Table
-from pyraft_fast.worker.agreement import Agreement
+from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.marks import marks_of
 from pyraft_fast.worker.waiting import Look
 

@@ -242,7 +242,7 @@ def test_a_write_is_refused_with_the_one_inside() -> None:
 
 
 def test_code_of_this_package_may_read_the_clock_inside() -> None:
-    ours = {"__name__": "pyraft_fast.worker.store", "time": time}
+    ours = {"__name__": "pyraft_fast.worker.data.store", "time": time}
     theirs = {"__name__": "shop.store", "time": time}
     for names in (ours, theirs):
         exec(compile("def read(): return time.time()", "store.py", "exec"), names)
@@ -253,7 +253,7 @@ def test_code_of_this_package_may_read_the_clock_inside() -> None:
 
 
 def test_the_dice_of_the_log_may_be_rolled() -> None:
-    from pyraft_fast.worker.dice import Dice
+    from pyraft_fast.worker.data.dice import Dice
 
     with guarding("orders.add"):
         dice = Dice(3)

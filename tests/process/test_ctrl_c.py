@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast.serving.signals import on_signals
+from pyraft_fast.serving.process.signals import on_signals
 from tests.process.cluster import ROOT, free_port
 
 CTRL_C = """

@@ -16,7 +16,7 @@ import pytest
 
 from pyraft_fast.errors import CommandError, ConfigError, StartError
 from pyraft_fast.node import RaftNode
-from pyraft_fast.serving import engine, startup
+from pyraft_fast.serving.process import engine, startup
 from tests.process.cluster import ROOT, Node, children_of, eventually, free_port
 
 Maker = Callable[..., RaftNode]

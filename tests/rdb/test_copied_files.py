@@ -11,8 +11,8 @@ from pyraft_fast._rdb import crc64
 from pyraft_fast.errors import DamagedFile
 from pyraft_fast.moving.files import copy_file
 from pyraft_fast.storage.snapshot import MAGIC, Meta, write_snapshot
-from pyraft_fast.worker.agreement import Agreement
-from pyraft_fast.worker.once import ANSWERS, SESSIONS
+from pyraft_fast.worker.commands.once import ANSWERS, SESSIONS
+from pyraft_fast.worker.data.agreement import Agreement
 from tests.rdb.test_files import named
 from tests.worker.fake_node import START_MS, FakeNode
 

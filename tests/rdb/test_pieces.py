@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast.moving.target import ADDING, BATCH_BYTES, PIECE_WORDS, pieces_of
-from pyraft_fast.worker.codes import freeze
-from pyraft_fast.worker.dumping import value_of
+from pyraft_fast.worker.commands.dumping import value_of
+from pyraft_fast.worker.data.codes import freeze
 from tests.worker.fake_node import FakeNode
 
 LONG = "x" * (BATCH_BYTES // 3)

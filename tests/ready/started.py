@@ -7,8 +7,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from pyraft_fast import Machine, RaftNode
-from pyraft_fast.serving.engine import Engine
-from pyraft_fast.worker.agreement import Agreement
+from pyraft_fast.serving.process.engine import Engine
+from pyraft_fast.worker.data.agreement import Agreement
 from tests.serving.fake import AnyPort, FakeConsensus, FakeLog
 
 

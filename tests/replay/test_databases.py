@@ -10,10 +10,10 @@ import pytest
 from pyraft_fast.replay import states
 from pyraft_fast.replay.showing import held_by, held_in, keys_apart
 from pyraft_fast.replay.watching import Trace, Words
-from pyraft_fast.serving.row import Row
+from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.storage import dump, snapshot
-from pyraft_fast.worker.databases import within
-from pyraft_fast.worker.strings import do_set
+from pyraft_fast.worker.commands.strings import do_set
+from pyraft_fast.worker.data.databases import within
 from tests.storage.test_snapshot import meta
 from tests.worker.fake_node import FakeNode
 

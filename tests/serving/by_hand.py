@@ -19,7 +19,8 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.serving import apply, shard, snapshot
+from pyraft_fast.serving.replica import apply, shard
+from pyraft_fast.serving.snapshots import snapshot
 from pyraft_fast.storage.disk import OS_DISK
 from pyraft_fast.storage.snapshot import Meta, write_snapshot
 
@@ -131,7 +132,7 @@ class Child:
 
 
 class Children:
-    """Stands for the forks, pipes and signals of `serving.snapshot`; files are real."""
+    """Stands for the forks, pipes and signals of `serving.snapshots.snapshot`; files are real."""
 
     def __init__(self, patch: pytest.MonkeyPatch, may_fork: Callable[[], bool]) -> None:
         self.alive: list[Child] = []

@@ -22,14 +22,14 @@ from typing import Any
 from pyraft_fast import _entry
 from pyraft_fast.errors import InvariantError
 from pyraft_fast.link.pipe import Ready, RoleFact
-from pyraft_fast.serving.clocks import steady_ms
-from pyraft_fast.serving.engine import Engine
-from pyraft_fast.serving.service import Service
-from pyraft_fast.serving.treaty import Events, Request
+from pyraft_fast.serving.process.engine import Engine
+from pyraft_fast.serving.process.service import Service
+from pyraft_fast.serving.replica.clocks import steady_ms
+from pyraft_fast.serving.replica.consensus_link import Events, Request
 from pyraft_fast.settings import Settings
 from pyraft_fast.worker.base_worker import BaseWorker
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.redis_worker import RedisWorker
-from pyraft_fast.worker.store import Store
 from pyraft_fast.worker.worker import MergedWorker
 
 INCARNATION = 77

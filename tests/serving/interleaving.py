@@ -19,9 +19,9 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.limits import ANSWER_SECONDS_MAX
 from pyraft_fast.serving.callbacks import Callbacks
-from pyraft_fast.serving.dispatch import Call
-from pyraft_fast.serving.service import Service
-from pyraft_fast.serving.treaty import Request
+from pyraft_fast.serving.clients.dispatch import Call
+from pyraft_fast.serving.process.service import Service
+from pyraft_fast.serving.replica.consensus_link import Request
 from tests.serving.by_hand import TURN_SECONDS, Children, HandLoop, small_slices
 from tests.serving.fake import FakeNode
 from tests.serving.interleaving_client import UNANSWERED, Client, Op

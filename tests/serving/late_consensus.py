@@ -15,9 +15,9 @@ from typing import Any
 
 from pyraft_fast import _entry
 from pyraft_fast.link.pipe import Ready, RoleFact
-from pyraft_fast.serving.treaty import Events, Request
+from pyraft_fast.serving.replica.consensus_link import Events, Request
 from pyraft_fast.storage.snapshot import read_items, verify_snapshot
-from pyraft_fast.worker.codes import thaw
+from pyraft_fast.worker.data.codes import thaw
 from tests.serving.fake import INCARNATION, FakeConsensus, FakeLog
 from tests.serving.log_model import CLUSTER, LogModel
 

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from pyraft_fast import _entry
 from pyraft_fast.storage.snapshot import Meta, write_snapshot
-from pyraft_fast.worker.codes import freeze
+from pyraft_fast.worker.data.codes import freeze
 from pyraft_fast.worker.types import RedisList
 
 CLUSTER = 9

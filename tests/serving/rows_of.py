@@ -5,9 +5,9 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from pyraft_fast.serving.connection_commands import COMMANDS
-from pyraft_fast.serving.rows import Rows
-from pyraft_fast.serving.versions import Versions
+from pyraft_fast.serving.clients.connection_commands import COMMANDS
+from pyraft_fast.serving.replica.rows import Rows
+from pyraft_fast.serving.upgrades.versions import Versions
 
 
 def rows_of(host: Any) -> Rows:

@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 import uvloop
 
-from pyraft_fast.serving import accepting
-from pyraft_fast.serving.accepting import ClientPort
+from pyraft_fast.serving.clients import accepting
+from pyraft_fast.serving.clients.accepting import ClientPort
 from tests.hub_world import Recorder, World, world_on
 
 

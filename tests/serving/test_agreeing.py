@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyraft_fast.serving.agreeing import Program, agree, can, common, decode, encode
-from pyraft_fast.worker.agreement import Agreement, Meaning, read_agreement
+from pyraft_fast.serving.upgrades.agreeing import Program, agree, can, common, decode, encode
+from pyraft_fast.worker.data.agreement import Agreement, Meaning, read_agreement
 from tests.samples import examples
 
 OLD, NEW = Meaning(1, 7, False), Meaning(1, 8, False)

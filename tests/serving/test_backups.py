@@ -9,7 +9,7 @@ from typing import Any
 from pyraft_fast.errors import CommandError, StorageError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.limits import BACKUPS_MAX, SNAPSHOT_CHUNK_BYTES
-from pyraft_fast.serving.backups import IDLE_SECONDS, Backups
+from pyraft_fast.serving.snapshots.backups import IDLE_SECONDS, Backups
 
 
 class Clock:

@@ -13,8 +13,8 @@ import pytest
 from pyraft_fast._slot import Slot
 from pyraft_fast.limits import SLOT_BYTES
 from pyraft_fast.link.ring import Ring, make_bell
-from pyraft_fast.serving import child
-from pyraft_fast.serving.child import ConsensusChild
+from pyraft_fast.serving.process import child
+from pyraft_fast.serving.process.child import ConsensusChild
 
 RING_BYTES = 4096
 BATCH = bytes(SLOT_BYTES + 1)  # too large for the slot

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyraft_fast.serving.clocks import (
+from pyraft_fast.serving.replica.clocks import (
     MOVED_MS,
     TOGETHER_MS,
     WAIT_SECONDS,

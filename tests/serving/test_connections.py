@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.serving import dispatch
-from pyraft_fast.serving.bounds import bounds
+from pyraft_fast.serving.clients import dispatch
+from pyraft_fast.serving.replica.bounds import bounds
 from tests.serving.fake import FakeLog, FakeNode, eventually, running
 
 

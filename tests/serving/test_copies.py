@@ -13,7 +13,7 @@ import pytest
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Map, Status
-from pyraft_fast.worker.copies import copied
+from pyraft_fast.worker.data.copies import copied
 from pyraft_fast.worker.types import Pairs, RedisList, RedisSet, SortedSet, TreeNode
 from tests.serving.fake import FakeNode, running
 

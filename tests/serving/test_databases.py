@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.serving.watching import Watching
+from pyraft_fast.serving.clients.watching import Watching
 from pyraft_fast.worker.types import RedisSet
 from tests.serving.fake import FakeLog, FakeNode, eventually, running, service
 from tests.serving.test_watching import talkers

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from pyraft_fast import _entry
 from pyraft_fast.errors import ProtocolError
-from pyraft_fast.serving.digests import (
+from pyraft_fast.serving.divergence.digests import (
     PAIRS_MAX,
     WAITING_MAX,
     Answer,
@@ -24,12 +24,20 @@ from pyraft_fast.serving.digests import (
     first_command,
     first_difference,
 )
-from pyraft_fast.serving.row import Row
-from pyraft_fast.serving.track import ALL, COMMANDS_MAX, ENTRIES_MAX, OFF, SAMPLED, Sum, Track
+from pyraft_fast.serving.divergence.running_digest import (
+    ALL,
+    COMMANDS_MAX,
+    ENTRIES_MAX,
+    OFF,
+    SAMPLED,
+    Sum,
+    Track,
+)
+from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.storage.snapshot import Meta, read_meta, write_snapshot
 from pyraft_fast.worker.base_worker import BaseWorker
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.redis_worker import RedisWorker
-from pyraft_fast.worker.store import Store
 from pyraft_fast.worker.worker import MergedWorker
 from tests.serving.rows_of import rows_of
 

@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.worker import events, strings
-from pyraft_fast.worker.config import change_settings
+from pyraft_fast.worker.admin.config import change_settings
+from pyraft_fast.worker.commands import strings
+from pyraft_fast.worker.notifications import events
 from tests.serving.fake import Client, FakeNode, eventually, running, service
 
 KEY_EVENTS = "PSUBSCRIBE __keyevent@0__:*"

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.serving import exposed
-from pyraft_fast.serving.exposed import exposure, refuse_stranger
+from pyraft_fast.serving.process import exposed
+from pyraft_fast.serving.process.exposed import exposure, refuse_stranger
 from pyraft_fast.settings import Settings
 from tests.serving.fake import running
 

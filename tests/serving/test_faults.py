@@ -11,8 +11,10 @@ import pytest
 from pyraft_fast import _entry
 from pyraft_fast.errors import ClusterDown, TryAgain
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving import dispatch, engine, propose, reads
-from pyraft_fast.serving.bounds import bounds
+from pyraft_fast.serving.clients import dispatch
+from pyraft_fast.serving.process import engine
+from pyraft_fast.serving.replica import propose, reads
+from pyraft_fast.serving.replica.bounds import bounds
 from tests.serving.fake import INCARNATION, FakeLog, FakeNode, running, service
 
 NO_LEADER = RoleFact("follower", 1, "", "", False)

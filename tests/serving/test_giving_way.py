@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.serving import apply
-from pyraft_fast.serving.apply import RUN_SECONDS, Applier
-from pyraft_fast.serving.timing import Stopwatch
-from pyraft_fast.serving.track import ALL, SAMPLED, Track
+from pyraft_fast.serving.divergence.running_digest import ALL, SAMPLED, Track
+from pyraft_fast.serving.replica import apply
+from pyraft_fast.serving.replica.apply import RUN_SECONDS, Applier
+from pyraft_fast.serving.replica.timing import Stopwatch
 
 
 class Processor:

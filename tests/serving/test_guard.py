@@ -10,10 +10,10 @@ import pytest
 from pyraft_fast import _entry
 from pyraft_fast.core.membership import Member, Membership
 from pyraft_fast.errors import StartError
-from pyraft_fast.serving.digests import Answer, Ask, Report, decode, encode
-from pyraft_fast.serving.diverged import mark_diverged
-from pyraft_fast.serving.guard import EXIT_DIVERGED
-from pyraft_fast.serving.track import ALL, Sum
+from pyraft_fast.serving.divergence.digests import Answer, Ask, Report, decode, encode
+from pyraft_fast.serving.divergence.diverged import mark_diverged
+from pyraft_fast.serving.divergence.guard import EXIT_DIVERGED
+from pyraft_fast.serving.divergence.running_digest import ALL, Sum
 from tests.process.cluster import eventually
 from tests.serving.fake import FakeLog, FakeNode, running, service
 

@@ -14,8 +14,8 @@ import pytest
 
 from pyraft_fast.errors import RaftException
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving import propose, reads
-from pyraft_fast.serving.bounds import bounds
+from pyraft_fast.serving.replica import propose, reads
+from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.worker.idle import idle
 from tests.serving.fake import FakeLog, FakeNode, eventually, running, service
 

@@ -1,9 +1,9 @@
 """What a backup's deadlines become in the cluster that begins with it."""
 
-from pyraft_fast.serving.load import import_snapshot
+from pyraft_fast.serving.process.restoring import import_snapshot
 from pyraft_fast.settings import Settings
 from pyraft_fast.storage import names, snapshot
-from pyraft_fast.worker.agreement import Agreement
+from pyraft_fast.worker.data.agreement import Agreement
 
 DAY_MS = 86_400_000
 

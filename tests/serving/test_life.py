@@ -17,7 +17,9 @@ from pyraft_fast import common
 from pyraft_fast.errors import StartError, StorageError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving import engine, shard, snapshot, startup
+from pyraft_fast.serving.process import engine, startup
+from pyraft_fast.serving.replica import shard
+from pyraft_fast.serving.snapshots import snapshot
 from pyraft_fast.storage.snapshot import read_items, read_meta
 from tests.serving.fake import FakeLog, FakeNode, eventually, running, service
 

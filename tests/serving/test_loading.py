@@ -11,10 +11,10 @@ import pytest
 
 from pyraft_fast import _entry
 from pyraft_fast.errors import Loading, Uncertain
-from pyraft_fast.serving import shard
-from pyraft_fast.serving.apply import Applier
+from pyraft_fast.serving.replica import shard
+from pyraft_fast.serving.replica.apply import Applier
 from pyraft_fast.storage.snapshot import Meta, write_snapshot
-from pyraft_fast.worker.codes import LIST, PLAIN
+from pyraft_fast.worker.data.codes import LIST, PLAIN
 from tests.serving.fake import INCARNATION, FakeLog, FakeNode, eventually, running, service
 
 INDEX = 40  # of the snapshot

@@ -9,10 +9,10 @@ import pytest
 
 from pyraft_fast._digest import digest
 from pyraft_fast.errors import StorageError
-from pyraft_fast.serving import apply
+from pyraft_fast.serving.replica import apply
 from pyraft_fast.storage import parts, snapshot
-from pyraft_fast.worker import codes
-from pyraft_fast.worker.store import Store
+from pyraft_fast.worker.data import codes
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
 from tests.serving.fake import FakeNode, running, service
 

@@ -11,13 +11,13 @@ import pytest
 from pyraft_fast.errors import OutOfMemory, TryAgain
 from pyraft_fast.limits import MIB
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving import memory
-from pyraft_fast.serving.agreeing import Program, encode
-from pyraft_fast.serving.evicting import Evicting
-from pyraft_fast.serving.fill import Fill
-from pyraft_fast.worker.eviction import Policy
+from pyraft_fast.serving.replica import memory
+from pyraft_fast.serving.replica.evicting import Evicting
+from pyraft_fast.serving.replica.fill import Fill
+from pyraft_fast.serving.upgrades.agreeing import Program, encode
+from pyraft_fast.worker.commands.eviction import Policy
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.growth import no_growth
-from pyraft_fast.worker.store import Store
 from tests.serving.fake import Client, FakeLog, FakeNode, eventually, running, service
 
 OOM = "-OOM command not allowed when used memory > 'maxmemory'."

@@ -9,9 +9,9 @@ import pytest
 
 from pyraft_fast.errors import CommandError, Uncertain
 from pyraft_fast.limits import MONITORS_MAX, SUBSCRIBER_BYTES_MAX
-from pyraft_fast.serving import timing
-from pyraft_fast.serving.shown import quoted, shortened, without_secrets
-from pyraft_fast.serving.timing import Stopwatch, Tally, Times
+from pyraft_fast.serving.clients.shown import quoted, shortened, without_secrets
+from pyraft_fast.serving.replica import timing
+from pyraft_fast.serving.replica.timing import Stopwatch, Tally, Times
 from tests.serving.fake import FakeNode, eventually, running
 
 MS = 1_000_000

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from pyraft_fast import _entry
-from pyraft_fast.serving.standstill import Unable, check_known
-from pyraft_fast.worker import once
-from pyraft_fast.worker.agreement import Agreement, Meaning
+from pyraft_fast.serving.upgrades.standstill import Unable, check_known
+from pyraft_fast.worker.commands import once
+from pyraft_fast.worker.data.agreement import Agreement, Meaning
 from tests.serving.fake import Client, FakeLog, FakeNode, eventually, running, service
 
 SOON_MS = 30_000

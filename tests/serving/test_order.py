@@ -13,8 +13,8 @@ import pytest
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving import propose, reads
-from pyraft_fast.serving.bounds import bounds
+from pyraft_fast.serving.replica import propose, reads
+from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.settings import Settings
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet
 from tests.serving.fake import FakeLog, FakeNode, eventually, running, service

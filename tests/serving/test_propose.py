@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from pyraft_fast import limits
-from pyraft_fast.serving import propose
-from pyraft_fast.serving.origin import Origin
-from pyraft_fast.serving.propose import Proposer
-from pyraft_fast.serving.rounds import ReadGroup
-from pyraft_fast.serving.row import Row
+from pyraft_fast.serving.replica import propose
+from pyraft_fast.serving.replica.origin import Origin
+from pyraft_fast.serving.replica.propose import Proposer
+from pyraft_fast.serving.replica.rounds import ReadGroup
+from pyraft_fast.serving.replica.row import Row
 
 SOONER = (1 - propose.LEADERLESS_SHARE) * propose.ANSWER_SECONDS  # answered while nobody leads
 

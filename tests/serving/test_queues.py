@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast.serving import waiting
+from pyraft_fast.serving.clients import waiting
 from tests.serving.fake import eventually, running, service
 
 CLIENTS = 40

@@ -12,8 +12,8 @@ from pyraft_fast.errors import ConfigError
 from pyraft_fast.limits import READ_AGE_MS_MAX
 from pyraft_fast.link.pipe import RoleFact
 from pyraft_fast.read_level import ReadLevel, parse_level
-from pyraft_fast.serving import propose, reads
-from pyraft_fast.serving.reads import ReadGate
+from pyraft_fast.serving.replica import propose, reads
+from pyraft_fast.serving.replica.reads import ReadGate
 from tests.serving.fake import Client, FakeLog, FakeNode, eventually, running, service
 
 NO_LEADER = RoleFact("candidate", 2, "", "", False)

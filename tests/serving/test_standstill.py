@@ -5,8 +5,8 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from pyraft_fast.serving.standstill import Means, Standstill, Unable
-from pyraft_fast.worker.agreement import Meaning
+from pyraft_fast.serving.upgrades.standstill import Means, Standstill, Unable
+from pyraft_fast.worker.data.agreement import Meaning
 
 
 class Scene:

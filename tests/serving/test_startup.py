@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast.errors import StartError
-from pyraft_fast.serving.startup import clean_folder, doubts, listen
+from pyraft_fast.serving.process.startup import clean_folder, doubts, listen
 from pyraft_fast.settings import Settings
 
 

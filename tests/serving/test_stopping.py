@@ -12,8 +12,8 @@ import pytest
 
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving import propose, reads
-from pyraft_fast.serving.stopping import QUIET_SECONDS
+from pyraft_fast.serving.process.stopping import QUIET_SECONDS
+from pyraft_fast.serving.replica import propose, reads
 from tests.serving.fake import FakeLog, FakeNode, eventually, running, service
 
 REFUSED = "-TRYAGAIN the node stops; the command was not executed"

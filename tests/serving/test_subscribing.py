@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving import connection, subscribing
+from pyraft_fast.serving.clients import connection, subscribing
 from pyraft_fast.storage.snapshot import Meta, write_snapshot
 from tests.serving.fake import Client, FakeLog, FakeNode, eventually, running, service
 from tests.worker.conftest import redis_client
@@ -123,7 +123,7 @@ def test_without_a_leader_one_may_begin_to_listen(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """But not on a node that has yet to learn what was said before it started."""
-    monkeypatch.setattr("pyraft_fast.serving.reads.ANSWER_SECONDS", 0.1)
+    monkeypatch.setattr("pyraft_fast.serving.replica.reads.ANSWER_SECONDS", 0.1)
     log = FakeLog()
     leader, log.role = log.role, RoleFact("candidate", 2, "", "", False)
     with running(tmp_path, log) as node, node.client() as ear, node.client() as client:
@@ -265,6 +265,6 @@ def test_clients_that_listen_are_shown_and_may_be_silent(tmp_path: Path) -> None
 
 
 def subscribing_only_stays(desk: Any) -> None:
-    from pyraft_fast.serving.silence import close_silent
+    from pyraft_fast.serving.clients.silence import close_silent
 
     close_silent(desk.clients.values(), desk.clock + 100, 1)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving.members import Member
-from pyraft_fast.serving.switching import Switching
-from pyraft_fast.worker.channels import PATTERN, Channels, Message
+from pyraft_fast.serving.clients.switching import Switching
+from pyraft_fast.serving.replica.members import Member
+from pyraft_fast.worker.notifications.channels import PATTERN, Channels, Message
 
 ONE, TWO, THREE = (Member(str(n), f"127.0.0.1:50{n}0", n, "voter") for n in (1, 2, 3))
 

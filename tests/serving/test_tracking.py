@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving import tracking
+from pyraft_fast.serving.clients import tracking
 from pyraft_fast.storage.snapshot import Meta, write_snapshot
-from pyraft_fast.worker import strings
 from pyraft_fast.worker.base_worker import BaseWorker
+from pyraft_fast.worker.commands import strings
 from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.worker import MergedWorker
 from tests.serving.fake import Client, eventually, running, service

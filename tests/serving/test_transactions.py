@@ -11,8 +11,9 @@ import pytest
 
 from pyraft_fast.limits import TRANSACTION_COMMANDS_MAX
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving import propose, transactions
-from pyraft_fast.serving.bounds import bounds
+from pyraft_fast.serving.clients import transactions
+from pyraft_fast.serving.replica import propose
+from pyraft_fast.serving.replica.bounds import bounds
 from tests.serving.fake import Client, FakeLog, eventually, running, service
 from tests.worker.conftest import redis_client
 

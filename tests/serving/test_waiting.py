@@ -6,7 +6,7 @@ import threading
 from pathlib import Path
 
 from pyraft_fast.errors import ClusterDown
-from pyraft_fast.serving.holding import Holder
+from pyraft_fast.serving.divergence.holding import Holder
 from tests.serving.fake import Client, FakeNode, eventually, running, service
 
 

@@ -16,12 +16,12 @@ import redis
 from pyraft_fast import _entry
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.limits import WATCH_BYTES_MAX
-from pyraft_fast.serving.standstill import Unable, check_known
-from pyraft_fast.serving.watching import Watching
-from pyraft_fast.worker import watches
-from pyraft_fast.worker.agreement import SYSTEM_OFFSET, Agreement, Meaning
-from pyraft_fast.worker.store import Store
-from pyraft_fast.worker.watches import EXEC
+from pyraft_fast.serving.clients.watching import Watching
+from pyraft_fast.serving.upgrades.standstill import Unable, check_known
+from pyraft_fast.worker.data import watches
+from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, Agreement, Meaning
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.data.watches import EXEC
 from tests.serving.fake import FakeLog, FakeNode, eventually, running, service
 from tests.worker.conftest import redis_client
 

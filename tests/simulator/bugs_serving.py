@@ -6,11 +6,11 @@ from typing import Final
 
 from tests.simulator.bug import Bug, bug
 
-_APPLIER: Final = "serving.apply:Applier."
-_PROPOSER: Final = "serving.propose:Proposer."
-_GATE: Final = "serving.reads:ReadGate."
-_JUDGE: Final = "serving.sessions:Sessions.judge"
-_CLOCK: Final = '__import__("pyraft_fast.serving.shard", fromlist=["time"]).time'
+_APPLIER: Final = "serving.replica.apply:Applier."
+_PROPOSER: Final = "serving.replica.propose:Proposer."
+_GATE: Final = "serving.replica.reads:ReadGate."
+_JUDGE: Final = "serving.replica.sessions:Sessions.judge"
+_CLOCK: Final = '__import__("pyraft_fast.serving.replica.shard", fromlist=["time"]).time'
 _OWN: Final = (
     f"{_APPLIER}_own",
     "head.start == self._proposer.start",
@@ -68,14 +68,14 @@ SESSIONS: Final[list[Bug]] = [
     bug(
         "carried-write-again",
         "a write with a number that was answered before takes effect again",
-        ("worker.once:Once.find", "number <= newest", "number < newest"),
+        ("worker.commands.once:Once.find", "number <= newest", "number < newest"),
         seeds=40,
     ),
     bug(
         "carried-write-forgotten",
         "a snapshot brings back no numbers of writes",
         (
-            "worker.databases:Databases.load",
+            "worker.data.databases:Databases.load",
             "return self.enter(number)",
             'return self.enter("none" if number == "sessions" else number)',
         ),
@@ -160,7 +160,7 @@ READS: Final[list[Bug]] = [
     bug(
         "shown-lease-unapplied",
         "a read by the lease that shows does not wait for what the lease covers",
-        ("serving.shard:Shard.lease", "and shown[0] == self.applier.index", ""),
+        ("serving.replica.shard:Shard.lease", "and shown[0] == self.applier.index", ""),
         seeds=300,
     ),
     bug(
@@ -190,7 +190,7 @@ ANSWERS: Final[list[Bug]] = [
     bug(
         "stopped-at-once",
         "a node that is told to stop does not wait for what is under way",
-        ("serving.stopping:Stopping._finish", "if may_wait and", "if not may_wait and"),
+        ("serving.process.stopping:Stopping._finish", "if may_wait and", "if not may_wait and"),
         seeds=300,
     ),
     bug(
@@ -203,7 +203,7 @@ ANSWERS: Final[list[Bug]] = [
         "expiry-by-local-clock",
         "keys end by the clock of the node that applies, not by the entry's time",
         (
-            "worker.store:Store.begin",
+            "worker.data.store:Store.begin",
             "self.now_ms = time_ms\n",
             f"self.now_ms = time_ms = {_CLOCK}.time_ns() // 1_000_000\n",
         ),

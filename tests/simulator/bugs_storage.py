@@ -132,7 +132,7 @@ SNAPSHOTS: Final[list[Bug]] = [
     bug(
         "snapshot-claims-one-more",
         "a snapshot says it holds one entry more than it does",
-        ("serving.apply:Applier.meta", "index=self.index,", "index=self.index + 1,"),
+        ("serving.replica.apply:Applier.meta", "index=self.index,", "index=self.index + 1,"),
         seeds=40,
     ),
     bug(

@@ -6,7 +6,7 @@ from typing import Final
 
 from tests.simulator.bug import Bug, bug
 
-_WAITS: Final = "serving.waiting:Waits."
+_WAITS: Final = "serving.clients.waiting:Waits."
 
 WAITING: Final[list[Bug]] = [
     bug(
@@ -30,7 +30,7 @@ WAITING: Final[list[Bug]] = [
     bug(
         "asleep-behind-snapshot",
         "who waits is not told of what a snapshot brought",
-        ("serving.shard:Shard._load_step", "self.waits.all_touched()", "pass"),
+        ("serving.replica.shard:Shard._load_step", "self.waits.all_touched()", "pass"),
         seeds=10,
     ),
 ]
@@ -40,7 +40,7 @@ MESSAGES: Final[list[Bug]] = [
         "messages-need-a-leader",
         "a node that knows no leader applies messages and tells its subscribers nothing",
         (
-            "worker.publishing:do_publish",
+            "worker.commands.publishing:do_publish",
             "= node.store.channels.publish(",
             "= node.service.role.serving and node.store.channels.publish(",
         ),
@@ -49,14 +49,14 @@ MESSAGES: Final[list[Bug]] = [
     bug(
         "passed-by-in-silence",
         "who goes on behind a snapshot keeps subscribers that have missed messages",
-        ("serving.service:Service.pass_by", "close_all(", "(lambda *_: None)("),
+        ("serving.process.service:Service.pass_by", "close_all(", "(lambda *_: None)("),
         seeds=40,
     ),
     bug(
         "subscribed-before-applied",
         "a subscription begins before its node has what was acknowledged",
         (
-            "serving.subscribing:subscribe",
+            "serving.clients.subscribing:subscribe",
             "desk.catch_up().add_done_callback(",
             "(lambda _: desk.call_soon(_begin, connection, words, None))(",
         ),
@@ -69,7 +69,7 @@ TRANSACTIONS: Final[list[Bug]] = [
         "exec-by-own-memory",
         "a node looks whether a watch is whole only where its own client waits for the verdict",
         (
-            "serving.watching:Watching._execute",
+            "serving.clients.watching:Watching._execute",
             "is_whole = all(",
             "is_whole = transaction is None or all(",
         ),
@@ -78,13 +78,17 @@ TRANSACTIONS: Final[list[Bug]] = [
     bug(
         "watch-made-whole-again",
         "a second WATCH of a client mends a watch that is broken",
-        ("serving.watching:Watching.watch", "is_new = number not in known.databases", "is_new = 1"),
+        (
+            "serving.clients.watching:Watching.watch",
+            "is_new = number not in known.databases",
+            "is_new = 1",
+        ),
         seeds=40,
     ),
     bug(
         "exec-behind-a-change",
         "what a command changes in place does not break a watch",
-        ("worker.watches:Watches.is_whole", "self._compare(key)", "pass"),
+        ("worker.data.watches:Watches.is_whole", "self._compare(key)", "pass"),
         seeds=40,
     ),
 ]

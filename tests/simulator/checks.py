@@ -21,12 +21,12 @@ from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.work import Role, Work
 from pyraft_fast.errors import InvariantError
-from pyraft_fast.serving.apply import Applier
-from pyraft_fast.serving.restarts import DEATHS_MAX
-from pyraft_fast.worker.codes import freeze
-from pyraft_fast.worker.once import CARRIED
-from pyraft_fast.worker.once import NAME as ONCE
-from pyraft_fast.worker.watches import EXEC
+from pyraft_fast.serving.replica.apply import Applier
+from pyraft_fast.serving.replica.restarts import DEATHS_MAX
+from pyraft_fast.worker.commands.once import CARRIED
+from pyraft_fast.worker.commands.once import NAME as ONCE
+from pyraft_fast.worker.data.codes import freeze
+from pyraft_fast.worker.data.watches import EXEC
 from tests.core.invariants import Broken, Invariants, require
 from tests.simulator.steps import LOG_KINDS, Steps
 

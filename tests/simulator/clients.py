@@ -9,9 +9,9 @@ from pyraft_fast._resp import ReplyParser
 from pyraft_fast.errors import SURELY_NOT, RaftException, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.read_level import parse_level
-from pyraft_fast.serving.dispatch import Call
-from pyraft_fast.worker.agreement import SYSTEM_OFFSET
-from pyraft_fast.worker.watches import EXEC, WATCH
+from pyraft_fast.serving.clients.dispatch import Call
+from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
+from pyraft_fast.worker.data.watches import EXEC, WATCH
 from tests.core.invariants import require
 from tests.process.linearizability import FOREVER, HELD, Operation, Outcome, judge
 

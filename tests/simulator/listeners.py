@@ -24,7 +24,7 @@ class Subscription:
         self.asked = asked
         self.confirmed = 0.0
         self.texts: list[str] = []
-        self.held = 0  # of them came with the confirmation; see `serving.subscribing`
+        self.held = 0  # of them came with the confirmation; see `serving.clients.subscribing`
         self.has_ended = False  # by the node, so there may have been more
         line.heard = self.hear
 

@@ -16,12 +16,12 @@ from pyraft_fast.consensus import __main__ as main
 from pyraft_fast.consensus import node as node_module
 from pyraft_fast.link import ring as ring_module
 from pyraft_fast.link.spawn import Ends
-from pyraft_fast.serving import child as child_module
-from pyraft_fast.serving import service as service_module
 from pyraft_fast.serving.callbacks import Callbacks
+from pyraft_fast.serving.process import child as child_module
+from pyraft_fast.serving.process import service as service_module
 from pyraft_fast.settings import Settings
 from pyraft_fast.storage import snapshot as snapshot_module
-from pyraft_fast.worker.store import Store
+from pyraft_fast.worker.data.store import Store
 from tests.simulator.disk import Disk, Trap
 from tests.simulator.loop import Process
 from tests.simulator.programs import worker_of

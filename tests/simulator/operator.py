@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from pyraft_fast.core.work import Role
 from pyraft_fast.future import Future
-from pyraft_fast.serving.treaty import Request
+from pyraft_fast.serving.replica.consensus_link import Request
 from tests.core.invariants import require
 
 if TYPE_CHECKING:

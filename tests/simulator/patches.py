@@ -37,18 +37,12 @@ from pyraft_fast.core import log, replication
 from pyraft_fast.core.work import Config
 from pyraft_fast.errors import RaftException
 from pyraft_fast.link import pipe, ring
-from pyraft_fast.serving import (
-    apply,
-    child,
-    ports,
-    propose,
-    reads,
-    requests,
-    saving,
-    shard,
-)
-from pyraft_fast.serving import snapshot as serving_snapshot
-from pyraft_fast.serving.snapshot import SnapshotWriter
+from pyraft_fast.serving.clients import ports
+from pyraft_fast.serving.process import child
+from pyraft_fast.serving.replica import apply, propose, reads, requests, shard
+from pyraft_fast.serving.snapshots import saving
+from pyraft_fast.serving.snapshots import snapshot as serving_snapshot
+from pyraft_fast.serving.snapshots.snapshot import SnapshotWriter
 from pyraft_fast.storage import reader
 from pyraft_fast.storage import snapshot as storage_snapshot
 from pyraft_fast.storage.disk import OS_DISK, OsDisk, write_all

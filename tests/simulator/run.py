@@ -15,7 +15,7 @@ from pyraft_fast.consensus.transfers import LONG_BYTES_MIN
 from pyraft_fast.consensus.wal import Wal
 from pyraft_fast.core.membership import VOTER, Member, Membership
 from pyraft_fast.core.work import HardState, Role
-from pyraft_fast.worker.codes import freeze
+from pyraft_fast.worker.data.codes import freeze
 from tests import COMPILED, SHIPPED_SIZES
 from tests.core.disk import founding_entry
 from tests.core.invariants import require

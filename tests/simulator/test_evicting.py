@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.serving import memory
-from pyraft_fast.worker.eviction import Policy
+from pyraft_fast.serving.replica import memory
+from pyraft_fast.worker.commands.eviction import Policy
 from tests.samples import IS_LONG
 from tests.simulator import Options
 from tests.simulator.run import Simulation

@@ -10,7 +10,7 @@ from random import Random
 
 import pytest
 
-from pyraft_fast.serving import shard
+from pyraft_fast.serving.replica import shard
 from tests.samples import sample
 from tests.simulator.machine import Machine
 from tests.simulator.test_scenarios import Scene

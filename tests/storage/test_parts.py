@@ -24,7 +24,7 @@ from pyraft_fast.errors import DamagedFile, SnapshotError
 from pyraft_fast.limits import RECORD_BYTES_MAX, SNAPSHOT_CHUNK_BYTES
 from pyraft_fast.storage import dump, snapshot
 from pyraft_fast.storage.disk import Disk
-from pyraft_fast.worker.store import Store
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
 
 from .fakedisk import FakeDisk

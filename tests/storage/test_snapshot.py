@@ -22,7 +22,7 @@ from pyraft_fast.errors import (
 from pyraft_fast.limits import NESTING_MAX, SNAPSHOT_CHUNK_BYTES
 from pyraft_fast.storage import names, snapshot
 from pyraft_fast.storage.snapshot import Item, Keyed, Meta, PartialSnapshot
-from pyraft_fast.worker.store import Store
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.types import RedisSet
 
 from .fakedisk import FakeDisk, PowerLoss

@@ -16,8 +16,8 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
-from pyraft_fast.serving.observing import Usage
-from pyraft_fast.serving.timing import Tally, Times
+from pyraft_fast.serving.process.observing import Usage
+from pyraft_fast.serving.replica.timing import Tally, Times
 from pyraft_fast.web.metrics import HISTOGRAM, MEASURES, expose
 
 ROOT = Path(__file__).resolve().parents[2]

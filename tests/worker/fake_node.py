@@ -6,12 +6,12 @@ from typing import Any
 
 from pyraft_fast.errors import RaftException
 from pyraft_fast.protocol.replies import NIL_ARRAY
-from pyraft_fast.serving import connection_commands  # noqa: F401  # known on each real node
+from pyraft_fast.serving.clients import connection_commands  # noqa: F401  # known on each real node
 from pyraft_fast.settings import Settings
 from pyraft_fast.worker.base_worker import BaseWorker
-from pyraft_fast.worker.dice import Dice
+from pyraft_fast.worker.data.dice import Dice
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.redis_worker import RedisWorker
-from pyraft_fast.worker.store import Store
 from pyraft_fast.worker.table import unknown_command
 from pyraft_fast.worker.waiting import Wait
 from pyraft_fast.worker.worker import MergedWorker, Worker

@@ -17,9 +17,9 @@ from pyraft_fast.worker.acl.categories import _SUBCOMMANDS, Catalogue, facts_of
 from pyraft_fast.worker.acl.plans import plan_of
 from pyraft_fast.worker.acl.user import User, hash_of
 from pyraft_fast.worker.acl.users import STORE
-from pyraft_fast.worker.agreement import LEVEL, Agreement
+from pyraft_fast.worker.data.agreement import LEVEL, Agreement
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.records import OURS
-from pyraft_fast.worker.store import Store
 from tests.samples import sample
 from tests.worker.fake_node import FakeNode, shown
 
@@ -204,9 +204,10 @@ ONLY_HERE = {"client|consistency", "client|no-touch", "client|setinfo"}
 
 
 def test_every_subcommand_has_categories(their: Any) -> None:
-    from pyraft_fast.serving.connection_commands import CLIENT_COMMANDS
-    from pyraft_fast.worker import cluster, command, functions
+    from pyraft_fast.serving.clients.connection_commands import CLIENT_COMMANDS
     from pyraft_fast.worker.acl import commands
+    from pyraft_fast.worker.admin import cluster, command
+    from pyraft_fast.worker.commands import functions
 
     assert set(CLIENT_COMMANDS) == set(_SUBCOMMANDS["client"])
     assert {*commands.HERE, *commands.EVERYWHERE} == set(_SUBCOMMANDS["acl"])

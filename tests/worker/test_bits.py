@@ -6,9 +6,9 @@ import pytest
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import BULK_BYTES_MAX
-from pyraft_fast.worker import bits
+from pyraft_fast.worker.commands import bits
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.idle import idle_answer_of
-from pyraft_fast.worker.store import Store
 from pyraft_fast.worker.words import text
 from tests.worker.fake_node import FakeNode
 

@@ -13,7 +13,7 @@ import pytest
 from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.limits import ARGC_MAX
-from pyraft_fast.worker import strings, tree
+from pyraft_fast.worker.commands import strings, tree
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet
 from pyraft_fast.worker.words import glob, integer, number, raw, text
 from tests.worker.fake_node import START_MS, FakeNode, shown

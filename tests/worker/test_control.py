@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast.protocol.replies import Map, Status, Verbatim
-from pyraft_fast.worker.cluster import node_id
+from pyraft_fast.worker.admin.cluster import node_id
 from tests.worker.fake_node import FakeNode, shown
 
 

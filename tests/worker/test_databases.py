@@ -9,8 +9,8 @@ import pytest
 
 from pyraft_fast._digest import Keyspace
 from pyraft_fast.errors import StorageError
-from pyraft_fast.worker.databases import COUNT_FIRST
-from pyraft_fast.worker.store import Store
+from pyraft_fast.worker.data.databases import COUNT_FIRST
+from pyraft_fast.worker.data.store import Store
 
 
 def test_keyspaces_that_exchange_their_keys_stay_dicts() -> None:

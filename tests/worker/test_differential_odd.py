@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._resp import encode_command, encode_into
-from pyraft_fast.worker.agreement import Agreement
+from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.words import raw, text
 from tests.worker.fake_node import FakeNode
 from tests.worker.test_differential import FAMILIES, KEYS, MEMBERS, UNORDERED, Command, Dealer

@@ -13,7 +13,7 @@ from pyraft_fast._rdb import crc64
 from pyraft_fast.errors import CommandError
 from pyraft_fast.rdb.streams import _listpack
 from pyraft_fast.rdb.writing import FORMS, length
-from pyraft_fast.worker.agreement import Agreement
+from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast.worker.words import raw, text
 from tests.worker.fake_node import START_MS, FakeNode, shown

@@ -8,9 +8,9 @@ import pytest
 
 from pyraft_fast.errors import RaftException
 from pyraft_fast.rdb.payload import dump_value
-from pyraft_fast.worker.agreement import Agreement
-from pyraft_fast.worker.channels import PATTERN, Message
-from pyraft_fast.worker.events import RULES
+from pyraft_fast.worker.data.agreement import Agreement
+from pyraft_fast.worker.notifications.channels import PATTERN, Message
+from pyraft_fast.worker.notifications.events import RULES
 from pyraft_fast.worker.records import OURS, WRITE
 from pyraft_fast.worker.words import text
 from tests.worker.fake_node import FakeNode

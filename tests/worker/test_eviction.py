@@ -14,8 +14,8 @@ import pytest
 from pyraft_fast._memory import Dice, Uses, Using, free_bytes, sample
 from pyraft_fast.errors import CommandError
 from pyraft_fast.settings import POLICIES
-from pyraft_fast.worker.eviction import Policy, do_evict
-from pyraft_fast.worker.store import Store
+from pyraft_fast.worker.commands.eviction import Policy, do_evict
+from pyraft_fast.worker.data.store import Store
 from tests.worker.fake_node import FakeNode
 
 KEYS = 2000

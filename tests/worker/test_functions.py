@@ -10,11 +10,11 @@ import pytest
 from pyraft_fast._rdb import crc64
 from pyraft_fast.errors import StorageError
 from pyraft_fast.limits import LIBRARIES_BYTES_MAX
-from pyraft_fast.worker.agreement import Agreement
-from pyraft_fast.worker.codes import LIBRARY
-from pyraft_fast.worker.libraries import Libraries
+from pyraft_fast.worker.data.agreement import Agreement
+from pyraft_fast.worker.data.codes import LIBRARY
+from pyraft_fast.worker.data.libraries import Libraries
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.lua.engine import FLAGS
-from pyraft_fast.worker.store import Store
 from pyraft_fast.worker.words import text
 from tests.worker.fake_node import FakeNode, shown
 from tests.worker.test_differential import Command, of_redis

@@ -8,7 +8,7 @@ import random
 import pytest
 
 from pyraft_fast.errors import CommandError
-from pyraft_fast.worker import geo, trigonometry
+from pyraft_fast.worker.commands import geo, trigonometry
 from pyraft_fast.worker.idle import idle_answer_of
 from tests.worker.fake_node import FakeNode
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyraft_fast.errors import CommandError, WrongType
-from pyraft_fast.worker import hyperloglog
+from pyraft_fast.worker.commands import hyperloglog
 from pyraft_fast.worker.idle import idle_answer_of
 from tests.worker.fake_node import FakeNode
 

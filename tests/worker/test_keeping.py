@@ -16,11 +16,11 @@ from hypothesis import strategies as st
 
 from pyraft_fast import _digest, _entry
 from pyraft_fast.errors import CommandError
-from pyraft_fast.worker import lists, strings
-from pyraft_fast.worker.agreement import Agreement
-from pyraft_fast.worker.codes import freeze, thaw
-from pyraft_fast.worker.keeping import writing
-from pyraft_fast.worker.store import Store
+from pyraft_fast.worker.commands import lists, strings
+from pyraft_fast.worker.data.agreement import Agreement
+from pyraft_fast.worker.data.codes import freeze, thaw
+from pyraft_fast.worker.data.keeping import writing
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.types import Members, RedisList, RedisSet, SortedSet, TreeNode
 
 DAY = datetime.date(2026, 1, 2)

@@ -11,9 +11,9 @@ import pytest
 
 from pyraft_fast import _digest
 from pyraft_fast._entry import Packed
-from pyraft_fast.worker.agreement import Agreement
-from pyraft_fast.worker.codes import clone, freeze, thaw
-from pyraft_fast.worker.store import Store
+from pyraft_fast.worker.data.agreement import Agreement
+from pyraft_fast.worker.data.codes import clone, freeze, thaw
+from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.types import LongList, RedisList
 from pyraft_fast.worker.types.longlists import BLOCK, LONG_END_MAX, LONG_MIN
 from tests.samples import sample

@@ -13,12 +13,12 @@ import pytest
 
 from pyraft_fast import _digest
 from pyraft_fast._entry import Chunks, Packed, packed, unpacked
-from pyraft_fast.worker.agreement import Agreement
-from pyraft_fast.worker.codes import freeze
-from pyraft_fast.worker.keeping import writing
-from pyraft_fast.worker.store import Store
+from pyraft_fast.worker.data.agreement import Agreement
+from pyraft_fast.worker.data.codes import freeze
+from pyraft_fast.worker.data.keeping import writing
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.data.watches import Watch
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
-from pyraft_fast.worker.watches import Watch
 from tests.samples import sample
 from tests.worker.fake_node import FakeNode, shown
 from tests.worker.test_differential import FAMILIES, KEYS, Command, Dealer

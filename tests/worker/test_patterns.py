@@ -8,7 +8,7 @@ import pytest
 from lupa.lua51 import LuaRuntime
 
 from pyraft_fast.errors import ReplyError
-from pyraft_fast.worker import scripts
+from pyraft_fast.worker.commands import scripts
 from pyraft_fast.worker.lua import engine
 from tests.worker.fake_node import FakeNode
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast.serving import connection_commands  # the last module with commands
+from pyraft_fast.serving.clients import connection_commands  # the last module with commands
 from pyraft_fast.worker.records import ANY, NO_KEYS, OURS, Keys, keys_of, limits_of
 from tests.worker.fake_node import FakeNode
 

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.worker import scans
-from pyraft_fast.worker.agreement import Agreement
-from pyraft_fast.worker.store import Store
+from pyraft_fast.worker.data import scans
+from pyraft_fast.worker.data.agreement import Agreement
+from pyraft_fast.worker.data.store import Store
 from tests.twins import released_scans
 from tests.worker.fake_node import FakeNode, shown
 

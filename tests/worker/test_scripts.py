@@ -15,7 +15,7 @@ import pytest
 from pyraft_fast._resp import ReplyParser, encode, encode_command
 from pyraft_fast.errors import CommandError, NoScript, ReplyError
 from pyraft_fast.limits import MIB
-from pyraft_fast.worker import scripts
+from pyraft_fast.worker.commands import scripts
 from pyraft_fast.worker.lua import engine
 from tests.worker.fake_node import FakeNode
 

@@ -8,7 +8,7 @@ import pytest
 
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY, Map
-from pyraft_fast.worker.cluster import node_id
+from pyraft_fast.worker.admin.cluster import node_id
 from tests.worker.fake_node import FakeNode, shown
 
 

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from pyraft_fast.errors import CommandError
-from pyraft_fast.worker import sorting, subsequence
+from pyraft_fast.worker.commands import sorting, subsequence
 from pyraft_fast.worker.idle import idle_answer_of
 from pyraft_fast.worker.words import text
 from tests.worker.fake_node import FakeNode

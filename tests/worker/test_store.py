@@ -16,12 +16,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyraft_fast.errors import CommandError, StorageError
-from pyraft_fast.worker.agreement import Agreement
-from pyraft_fast.worker.codes import PLAIN, freeze, thaw
-from pyraft_fast.worker.keeping import writing
-from pyraft_fast.worker.store import Store
+from pyraft_fast.worker.data.agreement import Agreement
+from pyraft_fast.worker.data.codes import PLAIN, freeze, thaw
+from pyraft_fast.worker.data.keeping import writing
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.data.watches import Watch
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
-from pyraft_fast.worker.watches import Watch
 from tests.worker.fake_node import FakeNode, shown
 from tests.worker.test_differential import FAMILIES, Dealer
 
@@ -352,7 +352,7 @@ def test_keys_that_end_together_go_a_few_at_a_time(
     monkeypatch: pytest.MonkeyPatch, level: int
 ) -> None:
     """In an order that does not depend on when their deadlines were set: a snapshot forgets it."""
-    monkeypatch.setattr("pyraft_fast.worker.store.DUE_MAX", 7)
+    monkeypatch.setattr("pyraft_fast.worker.data.store.DUE_MAX", 7)
     dice = random.Random(5)
     deadlines = {f"k{number}": dice.choice([100, 150, 200, 300]) for number in range(200)}
     stores = []
@@ -382,7 +382,7 @@ def test_keys_that_end_together_go_a_few_at_a_time(
 def test_a_program_finds_no_due_keys_that_came_from_another_database(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("pyraft_fast.worker.store.DUE_MAX", 1)
+    monkeypatch.setattr("pyraft_fast.worker.data.store.DUE_MAX", 1)
     store = Store()
     store.agree(Agreement(2))
     other = store.databases.enter(1)

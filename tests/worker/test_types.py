@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyraft_fast.worker.dice import Dice
+from pyraft_fast.worker.data.dice import Dice
 from pyraft_fast.worker.types import Members, Pairs, RedisList, RedisSet, SortedSet
 
 items = st.lists(st.integers(0, 5), max_size=12)

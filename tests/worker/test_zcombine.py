@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyraft_fast.errors import CommandError
-from pyraft_fast.worker import zcombine
+from pyraft_fast.worker.commands import zcombine
 from pyraft_fast.worker.types import Pairs
 from tests.worker.fake_node import FakeNode
 

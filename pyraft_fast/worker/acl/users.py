@@ -22,8 +22,8 @@ from pyraft_fast.worker.acl.denials import Denials
 from pyraft_fast.worker.acl.user import Denial, User, hash_of, knows_all
 
 if TYPE_CHECKING:
-    from pyraft_fast.worker.databases import Databases
-    from pyraft_fast.worker.store import Store
+    from pyraft_fast.worker.data.databases import Databases
+    from pyraft_fast.worker.data.store import Store
 
 LEVEL: Final = 2  # of the agreement that has users
 STORE: Final = "acl:users"  # no machine has such a name

@@ -1,0 +1,1 @@
+"""Clients: ports, connections, the gate, transactions, subscriptions and permissions."""

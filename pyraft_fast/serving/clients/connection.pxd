@@ -1,0 +1,82 @@
+cimport cython
+
+from pyraft_fast._hub cimport Stream
+from pyraft_fast._resp cimport encode_into
+from pyraft_fast.serving.replica.bounds cimport Bounds
+from pyraft_fast.serving.clients.dispatch cimport Desk
+from pyraft_fast.serving.replica.origin cimport Origin
+from pyraft_fast.serving.replica.propose cimport Proposer
+from pyraft_fast.serving.replica.rounds cimport ReadGroup
+from pyraft_fast.serving.replica.row cimport Row
+
+cdef Bounds bounds
+
+
+cdef class Connection(Origin):
+    cdef public Desk desk
+    cdef public object rows
+    cdef public Stream transport
+    cdef public long long offset
+    cdef public dict known
+    cdef public int proto
+    cdef public int mute
+    cdef public list held
+    cdef public object late
+    cdef public Py_ssize_t answered
+    cdef public Py_ssize_t unanswered
+    cdef public Py_ssize_t owed
+    cdef public Py_ssize_t due_bytes
+    cdef public Py_ssize_t unweighed
+    cdef public bint blocked
+    cdef public object parked
+    cdef public object transaction
+    cdef public bint full
+    cdef public bint closing
+    cdef public bint reading
+    cdef public bint authenticated
+    cdef public object user
+    cdef public object permit
+    cdef public object seen
+    cdef public object born
+    cdef public object id
+    cdef public object peer
+    cdef public object name
+    cdef public object lib_name
+    cdef public object lib_ver
+    cdef public object last_command
+
+    cpdef came(self, Py_ssize_t size)
+    cpdef pump(self)
+    @cython.locals(commands=list, taken=Py_ssize_t)
+    cdef _dispatch(self)
+    @cython.locals(room=Py_ssize_t, commands=list)
+    cdef list _pull(self)
+    @cython.locals(taken=Py_ssize_t)
+    cpdef Py_ssize_t run(self, list commands) except -1
+    cpdef Py_ssize_t run_free(self, list commands) except -1
+    @cython.locals(known=dict, row=Row, words=list, group=ReadGroup, taken=Py_ssize_t)
+    cdef Py_ssize_t _run(self, list commands) except -1
+    cdef bint _has_to_stop(self) except -1
+    cdef _write(self, Row row, list words)
+    cdef bint _may_write(self, Row row, list words) except -1
+    @cython.locals(times=Py_ssize_t, weight=Py_ssize_t)
+    cdef bint _has_room_for(self, Row row, list words) except -1
+    cdef Py_ssize_t _weight(self, Row row, list words) except? -1
+    @cython.locals(full=bint, want=bint)
+    cdef _gauge(self)
+    cdef take(self, value, source)
+    cpdef hear(self, message)
+    cdef take_in(self, bytearray messages)
+    cdef _heard_first(self, Py_ssize_t unread)
+    cpdef flush(self)
+    cdef bint _send(self, Stream transport) except -1
+
+
+cdef class Herald(Origin):
+    cdef public Desk desk
+    cdef public dict listeners
+
+    @cython.locals(listener=Connection)
+    cpdef tell(self, dict listeners, message)
+    @cython.locals(listeners=dict, told=bytearray, listener=Connection)
+    cpdef deliver(self)

@@ -1,0 +1,483 @@
+"""Commands that concern one connection alone: never in the log, answered in every state.
+
+Each takes the connection and the words and returns a reply value. All but PING and ECHO change
+what later answers look like or what later commands may do, so the desk runs them only when
+everything before them on their connection is answered.
+
+Shapes and texts are those of Redis 7.2 (https://redis.io/commands/?group=connection).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+from pyraft_fast.address import address_of
+from pyraft_fast.errors import CommandError, ConfigError, RaftException
+from pyraft_fast.protocol.replies import NO_REPLY, Map, Status, Verbatim
+from pyraft_fast.read_level import parse_level
+from pyraft_fast.serving.clients import monitoring, subscribing, tracking, tracking_commands
+from pyraft_fast.serving.clients.parked import Unblocked
+from pyraft_fast.serving.clients.transactions import Transaction
+from pyraft_fast.serving.replica.row import NOWHERE
+from pyraft_fast.worker import base_worker
+from pyraft_fast.worker.acl.commands import COMMANDS as ACL
+from pyraft_fast.worker.admin.info import REDIS_VERSION
+from pyraft_fast.worker.admin.passwords import authenticate, greet, is_plain, valid_name
+from pyraft_fast.worker.data.databases import database_at
+from pyraft_fast.worker.records import ANY, Commands
+from pyraft_fast.worker.words import integer
+
+if TYPE_CHECKING:
+    from pyraft_fast.serving.clients.connection import Connection
+
+SERVER_NAME: Final = "redis"  # what client libraries expect to see in HELLO
+NO_CLIENT_ID: Final = "client-id should be greater than 0"
+SPEAK, SKIP, MUTE = range(3)  # CLIENT REPLY ON, SKIP, OFF
+
+OK: Final = Status("OK")
+COMMANDS: Final = Commands("connection")
+for _name in ("ping", "echo", "readonly", "readwrite"):  # they need neither a node nor an order
+    COMMANDS[_name] = base_worker.COMMANDS[_name]._replace(at_once=True)
+
+COMMANDS.update(subscribing.COMMANDS)
+COMMANDS.update(monitoring.COMMANDS)
+
+Words = list[str]
+
+
+@COMMANDS.connection(
+    "HELLO [protover] [AUTH username password] [SETNAME name]", "6.0.0", "Greets.", before_auth=True
+)
+def hello(connection: Connection, words: Words) -> Any:
+    """All of it, or nothing where a part is refused."""
+    permissions = connection.desk.permissions
+    return permissions.identify(connection, words, lambda: _greet(connection, words))
+
+
+def _greet(connection: Connection, words: Words) -> Map:
+    permissions = connection.desk.permissions
+    wanted = greet(words, permissions.users, connection.authenticated)
+    if wanted.user is not None:
+        permissions.become(connection, wanted.user)
+    connection.proto = wanted.proto or connection.proto
+    subscribing.limit(connection)
+    if wanted.name is not None:
+        connection.name = wanted.name
+    return Map(
+        {
+            "server": SERVER_NAME,
+            "version": REDIS_VERSION,
+            "proto": connection.proto,
+            "id": connection.id,
+            "mode": "standalone",
+            "role": "master",
+            "modules": [],
+        }
+    )
+
+
+@COMMANDS.connection(
+    "AUTH [username] password", "1.0.0", "Authenticates the connection.", before_auth=True
+)
+def auth(connection: Connection, words: Words) -> Any:
+    permissions = connection.desk.permissions
+
+    def enter() -> Status:
+        permissions.become(connection, authenticate(words, permissions.users))
+        return OK
+
+    return permissions.identify(connection, words, enter)
+
+
+def acl(connection: Connection, words: Words) -> Any:
+    """ACL is a command of the node. Only it does not know who asks."""
+    if len(words) == 2 and words[1].lower() == "whoami":
+        return connection.user
+    desk = connection.desk
+    row = desk.rows.find_at(0, "acl")
+    if row is not None:  # this very command, as the node has it
+        desk.run_alone(connection, row, words)
+    return NO_REPLY
+
+
+COMMANDS["acl"] = ACL["acl"]._replace(function=acl)
+
+
+@COMMANDS.connection(
+    "QUIT", "1.0.0", "Ends the connection.", most=ANY, before_auth=True, in_multi=True
+)
+def quit_(connection: Connection, words: Words) -> Any:
+    return {"quit_after_send": OK}
+
+
+@COMMANDS.connection(
+    "RESET", "6.2.0", "Makes the connection as new.", before_auth=True, in_multi=True
+)
+def reset(connection: Connection, words: Words) -> Any:
+    subscribing.end(connection)
+    connection.proto = 2
+    connection.name = ""
+    connection.mute = SPEAK
+    connection.transaction = None
+    connection.desk.watching.leave(connection)
+    connection.desk.monitors.pop(connection, None)
+    connection.level = connection.desk.gate.default
+    connection.enter(0)
+    connection.desk.permissions.begin(connection)
+    return Status("RESET")
+
+
+@COMMANDS.connection("SELECT index", "1.0.0", "Chooses the database of the next commands.")
+def select(connection: Connection, words: Words) -> Any:
+    desk = connection.desk
+    try:
+        if words[1] != "0" and (refusal := desk.refusal()) is not None:
+            raise refusal  # what there is to choose from is not known yet
+        connection.enter(desk.rows.select(words[1]))
+    except RaftException:
+        connection.keep_out()
+        raise
+    return OK
+
+
+@COMMANDS.connection(
+    "MULTI",
+    "1.2.0",
+    "Begins a transaction: commands wait for EXEC.",
+    group="transactions",
+    in_multi=True,
+)
+def multi(connection: Connection, words: Words) -> Any:
+    if connection.transaction is not None:
+        raise CommandError("MULTI calls can not be nested")
+    connection.transaction = Transaction(connection)
+    return OK
+
+
+@COMMANDS.connection(
+    "EXEC",
+    "1.2.0",
+    "Executes a transaction, with nothing between its commands.",
+    group="transactions",
+)
+def exec_(connection: Connection, words: Words) -> Any:
+    """Only where nothing waits for it; see `transactions`."""
+    raise CommandError("EXEC without MULTI")
+
+
+@COMMANDS.connection(
+    "DISCARD", "2.0.0", "Forgets a transaction.", group="transactions", in_multi=True
+)
+def discard(connection: Connection, words: Words) -> Any:
+    if connection.transaction is None:
+        raise CommandError("DISCARD without MULTI")
+    connection.transaction = None
+    connection.desk.watching.leave(connection)
+    return OK
+
+
+@COMMANDS.connection(
+    "WATCH key ...",
+    "2.2.0",
+    "Lets the next transaction happen only if no key changes before it.",
+    group="transactions",
+    in_multi=True,
+    access="",
+)
+def watch(connection: Connection, words: Words) -> Any:
+    if connection.transaction is not None:
+        raise CommandError("WATCH inside MULTI is not allowed")
+    connection.desk.watching.watch(connection, words[1:])
+    return NO_REPLY  # the log gives it
+
+
+@COMMANDS.connection(
+    "UNWATCH", "2.2.0", "Forgets all watched keys.", group="transactions", at_once=True
+)
+def unwatch(connection: Connection, words: Words) -> Any:
+    connection.desk.watching.leave(connection)
+    return OK
+
+
+def ok(connection: Connection, words: Words) -> Any:
+    """OK, for what needs no doing here."""
+    return OK
+
+
+# CLIENT and its subcommands
+
+
+@COMMANDS.connection("CLIENT subcommand [argument ...]", "2.4.0", "Looks after connections.")
+def client(connection: Connection, words: Words) -> Any:
+    name = words[1].lower()
+    row = CLIENT_COMMANDS.get(name)
+    if row is None:
+        raise CommandError(f"unknown subcommand '{words[1][:128]}'. Try CLIENT HELP.")
+    function, least, most = row
+    if len(words) < least or (most >= 0 and len(words) > most):
+        raise CommandError(f"wrong number of arguments for 'client|{name}' command")
+    return function(connection, words)
+
+
+def client_setname(connection: Connection, words: Words) -> Any:
+    """CLIENT SETNAME name."""
+    connection.name = valid_name(words[2])
+    return OK
+
+
+def client_getname(connection: Connection, words: Words) -> Any:
+    """CLIENT GETNAME: nil when there is none."""
+    return connection.name or None
+
+
+def client_setinfo(connection: Connection, words: Words) -> Any:
+    """CLIENT SETINFO LIB-NAME|LIB-VER value."""
+    field = words[2].lower()
+    if not is_plain(words[3]):
+        raise CommandError(f"{field} cannot contain spaces, newlines or special characters.")
+    if field == "lib-name":
+        connection.lib_name = words[3]
+    elif field == "lib-ver":
+        connection.lib_ver = words[3]
+    else:
+        raise CommandError(f"Unrecognized option '{words[2][:128]}'")
+    return OK
+
+
+def client_id(connection: Connection, words: Words) -> Any:
+    """CLIENT ID: grows with every connection to this node."""
+    return connection.id
+
+
+def local_address(connection: Connection) -> str:
+    """Where a client has reached this node."""
+    transport = connection.transport
+    return "" if transport is None else address_of(transport.get_extra_info("sockname"))
+
+
+def describe(connection: Connection) -> str:
+    """One line of CLIENT LIST."""
+    now = connection.desk.clock
+    transaction, subscriber = connection.transaction, subscribing.find(connection)
+    queued = len(transaction.commands) if isinstance(transaction, Transaction) else -1
+    database = -1 if connection.offset == NOWHERE else database_at(connection.offset)
+    flags = (
+        "O" * (connection in connection.desk.monitors)
+        + "P" * (subscriber is not None)
+        + "b" * (connection.parked is not None)
+    )
+    flags += tracking.flags_of(connection)
+    return (
+        f"id={connection.id} addr={connection.peer} laddr={local_address(connection)} "
+        f"name={connection.name} "
+        f"age={int(now - connection.born)} idle={int(now - connection.seen)} "
+        f"flags={flags or 'N'} db={database} {subscribing.describe(subscriber)} "
+        f"multi={queued} omem={len(connection.out)} "
+        f"cmd={connection.last_command or 'NULL'} user={connection.user} "
+        f"redir={tracking_commands.client_getredir(connection, [])} resp={connection.proto} "
+        f"lib-name={connection.lib_name} lib-ver={connection.lib_ver} "
+        f"consistency={connection.level.wanted}"
+    )
+
+
+def client_info(connection: Connection, words: Words) -> Any:
+    """CLIENT INFO: this connection as CLIENT LIST shows it."""
+    return Verbatim(describe(connection) + "\n")
+
+
+def client_list(connection: Connection, words: Words) -> Any:
+    """CLIENT LIST [TYPE type | ID id ...]: a line for each connection."""
+    clients = connection.desk.clients
+    chosen = list(clients.values())
+    if len(words) > 2:
+        option = words[2].upper()
+        if option == "ID" and len(words) > 3:
+            numbers = [integer(word, "Invalid client ID") for word in words[3:]]
+            chosen = [clients[number] for number in numbers if number in clients]
+        elif option == "TYPE" and len(words) == 4:
+            wanted = client_type(words[3])
+            chosen = [one for one in chosen if type_of(one) == wanted]
+        else:
+            raise CommandError("syntax error")
+    lines = {one: describe(one) + "\n" for one in dict.fromkeys(chosen)}  # may be named often
+    return Verbatim("".join(lines[one] for one in chosen))
+
+
+def client_type(word: str) -> str:
+    """A type of clients; raises CommandError for what is none."""
+    kind = word.lower()
+    if kind not in ("normal", "master", "replica", "slave", "pubsub"):
+        raise CommandError(f"Unknown client type '{word[:128]}'")
+    return kind
+
+
+def type_of(connection: Connection) -> str:
+    """The type of a client: `normal` or `pubsub`."""
+    return "normal" if subscribing.find(connection) is None else "pubsub"
+
+
+def client_kill(connection: Connection, words: Words) -> Any:
+    """CLIENT KILL addr:port, or filters, which answer how many."""
+    clients = list(connection.desk.clients.values())
+    if len(words) == 3:
+        found = [one for one in clients if one.peer == words[2]]
+        if not found:
+            raise CommandError("No such client")
+        kill(connection, found)
+        return OK
+    if len(words) % 2:
+        raise CommandError("syntax error")
+    skip_me = True
+    for option, value in zip(words[2::2], words[3::2], strict=True):
+        option = option.upper()
+        if option == "ID":
+            wanted = integer(value, NO_CLIENT_ID)
+            if wanted <= 0:
+                raise CommandError(NO_CLIENT_ID)
+            clients = [one for one in clients if one.id == wanted]
+        elif option == "ADDR":
+            clients = [one for one in clients if one.peer == value]
+        elif option == "SKIPME" and value.lower() in ("yes", "no"):
+            skip_me = value.lower() == "yes"
+        elif option == "TYPE":
+            kind = client_type(value)
+            clients = [one for one in clients if type_of(one) == kind]
+        elif option == "USER":
+            if value not in connection.desk.permissions.users.known:
+                raise CommandError(f"No such user '{value[:128]}'")
+            clients = [one for one in clients if one.user == value]
+        elif option == "LADDR":
+            clients = [one for one in clients if local_address(one) == value]
+        elif option == "MAXAGE":
+            clients = []
+        else:
+            raise CommandError("syntax error")
+    if skip_me:
+        clients = [one for one in clients if one is not connection]
+    kill(connection, clients)
+    return len(clients)
+
+
+def kill(connection: Connection, victims: list[Connection]) -> None:
+    """Close connections: the own one behind its answer, others at once."""
+    for victim in victims:
+        if victim is connection:
+            connection.close()
+        elif victim.transport is not None:
+            victim.transport.abort()
+
+
+def client_reply(connection: Connection, words: Words) -> Any:
+    """CLIENT REPLY ON|OFF|SKIP: SKIP silences the next command alone."""
+    mode = words[2].upper()
+    if mode == "ON":
+        connection.mute = SPEAK
+        return OK
+    if mode == "OFF":
+        connection.mute = MUTE
+    elif mode == "SKIP":
+        if connection.mute == SPEAK:
+            connection.mute = SKIP
+    else:
+        raise CommandError("syntax error")
+    return NO_REPLY
+
+
+def client_on_off(connection: Connection, words: Words) -> Any:
+    """CLIENT NO-EVICT|NO-TOUCH ON|OFF: no client is ever evicted here."""
+    if words[2].upper() not in ("ON", "OFF"):
+        raise CommandError("syntax error")
+    return OK
+
+
+def client_pause(connection: Connection, words: Words) -> Any:
+    """CLIENT PAUSE milliseconds [WRITE|ALL]: not here."""
+    if integer(words[2], "timeout is not an integer or out of range") < 0:
+        raise CommandError("timeout is negative")
+    if len(words) == 4 and words[3].upper() not in ("WRITE", "ALL"):
+        raise CommandError("CLIENT PAUSE mode must be WRITE or ALL")
+    raise CommandError("CLIENT PAUSE is not supported: a node does not hold its clients up")
+
+
+def client_unblock(connection: Connection, words: Words) -> Any:
+    """CLIENT UNBLOCK id [TIMEOUT|ERROR]: let a client go on that waits for something."""
+    other = connection.desk.clients.get(integer(words[2]))
+    reason = words[3].upper() if len(words) == 4 else "TIMEOUT"
+    if reason not in ("TIMEOUT", "ERROR"):
+        raise CommandError("CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
+    if other is None or other.parked is None or other.parked.done():
+        return 0
+    error = Unblocked("client unblocked via CLIENT UNBLOCK")
+    other.parked.leave(error if reason == "ERROR" else other.parked.otherwise)
+    return 1
+
+
+def client_consistency(connection: Connection, words: Words) -> Any:
+    """CLIENT CONSISTENCY [linearizable | lease | local | max-age MS | default]."""
+    if len(words) == 2:
+        return str(connection.level.wanted).replace(":", " ")
+    gate = connection.desk.gate
+    if len(words) == 3 and words[2].lower() == "default":
+        connection.level = gate.default
+        return OK
+    try:
+        connection.level = gate.level(parse_level(":".join(words[2:])))
+    except ConfigError as error:
+        raise CommandError(str(error)) from None
+    return OK
+
+
+def client_help(connection: Connection, words: Words) -> Any:
+    """CLIENT HELP."""
+    return [Status(line) for line in CLIENT_HELP]
+
+
+Function = Callable[["Connection", Words], Any]
+
+# name: function, least and most words with the name (most -1: any number)
+CLIENT_COMMANDS: Final[dict[str, tuple[Function, int, int]]] = {
+    "setname": (client_setname, 3, 3),
+    "getname": (client_getname, 2, 2),
+    "setinfo": (client_setinfo, 4, 4),
+    "id": (client_id, 2, 2),
+    "info": (client_info, 2, 2),
+    "list": (client_list, 2, -1),
+    "kill": (client_kill, 3, -1),
+    "reply": (client_reply, 3, 3),
+    "no-evict": (client_on_off, 3, 3),
+    "no-touch": (client_on_off, 3, 3),
+    "pause": (client_pause, 3, 4),
+    "unpause": (ok, 2, 2),
+    "unblock": (client_unblock, 3, 4),
+    "tracking": (tracking_commands.client_tracking, 3, -1),
+    "trackinginfo": (tracking_commands.client_trackinginfo, 2, 2),
+    "caching": (tracking_commands.client_caching, 3, 3),
+    "getredir": (tracking_commands.client_getredir, 2, 2),
+    "consistency": (client_consistency, 2, 4),
+    "help": (client_help, 2, 2),
+}
+CLIENT_HELP: Final = (
+    "CLIENT <subcommand> [<arg> ...]. Subcommands are:",
+    "CONSISTENCY [linearizable | lease | local | max-age <milliseconds> | default]",
+    "    Show or choose how current the reads of this connection are.",
+    "GETNAME, SETNAME <name>, SETINFO <lib-name | lib-ver> <value>",
+    "    Show or set what this connection is called.",
+    "ID, INFO, LIST [TYPE <type> | ID <id> ...]",
+    "    Show this connection, or all.",
+    "KILL <ip:port> | <option> <value> ...",
+    "    Close connections; options are ID, ADDR, TYPE, USER and SKIPME.",
+    "NO-EVICT, NO-TOUCH <ON | OFF>, UNPAUSE",
+    "    Accepted; no client is ever evicted or paused here.",
+    "UNBLOCK <id> [TIMEOUT | ERROR]",
+    "    Let a client go on that waits; PAUSE is refused.",
+    "TRACKING <ON | OFF> [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]",
+    "    Be told when keys change that this connection has read.",
+    "CACHING <YES | NO>, TRACKINGINFO, GETREDIR",
+    "    Choose whether the next command counts for that, and show how it is done.",
+    "REPLY <ON | OFF | SKIP>",
+    "    Choose whether commands of this connection are answered.",
+    "HELP",
+    "    Print this help.",
+)
+BEFORE_AUTH: Final = frozenset(name for name, command in COMMANDS.items() if command.before_auth)

@@ -1,0 +1,93 @@
+"""The ports at which clients come in: plain, with TLS, or one of each."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+import ssl
+from typing import Final
+
+from pyraft_fast.errors import broken
+from pyraft_fast.security.certificates import files_of, for_clients, reason_of
+from pyraft_fast.security.kept import Kept
+from pyraft_fast.security.lobby import Lobby
+from pyraft_fast.security.tunnel import make_room
+from pyraft_fast.serving.clients.accepting import ClientPort
+from pyraft_fast.serving.clients.connection import Connection
+from pyraft_fast.serving.clients.dispatch import Desk
+from pyraft_fast.serving.clients.secured import SecuredStream
+from pyraft_fast.settings import Settings
+
+logger = logging.getLogger(__name__)
+
+HANDSHAKES_MAX: Final = 1024  # under way
+HANDSHAKE_SECONDS_MAX: Final = 10.0
+SAY_SECONDS: Final = 10.0  # between two lines about handshakes that failed
+
+
+class Ports:
+    """Lets clients in from construction on. Loop thread only.
+
+    `listener` is that of the node's address; `secured` the other one for TLS, if there is one.
+    Raises OSError when no descriptor is left, ConfigError for certificates that cannot be used.
+    """
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        desk: Desk,
+        settings: Settings,
+        listener: socket.socket,
+        secured: socket.socket | None,
+    ) -> None:
+        self._loop = loop
+        self._desk = desk
+        self._silent_until = 0.0
+        self._context: Kept[ssl.SSLContext] | None = None
+        if settings.tls_port:
+            self._context = Kept(
+                "certificate for clients",
+                lambda: for_clients(settings),
+                lambda: files_of(settings),
+                logger.warning,
+                lambda: settings.tls_auth_clients,
+            )
+            self._room = make_room()
+            self._lobby = Lobby(loop, HANDSHAKES_MAX, HANDSHAKE_SECONDS_MAX)
+        is_plain = settings.tls_port != settings.port
+        self._ports = [ClientPort(loop, listener, self._plain if is_plain else self._secured)]
+        if secured is not None:
+            self._ports.append(ClientPort(loop, secured, self._secured))
+
+    def _plain(self) -> Connection:
+        return Connection(self._desk)
+
+    def _secured(self) -> SecuredStream:
+        if self._context is None:
+            raise broken("a port for TLS has certificates")
+        return SecuredStream(
+            self._plain, self._context.get(), self._room, self._lobby, self._not_secured
+        )
+
+    def _not_secured(self, error: Exception | None) -> None:
+        """A handshake failed; whoever looks for the reason finds one, and not all of them."""
+        now = self._loop.time()
+        if error is not None and now >= self._silent_until:
+            self._silent_until = now + SAY_SECONDS
+            logger.warning("a client did not get through TLS: %s", reason_of(error))
+
+    def second_passed(self) -> None:
+        """Look whether there are other certificates."""
+        if self._context is not None:
+            self._context.get()
+
+    def stop_accepting(self) -> None:
+        """Let nobody in any more; who is in stays."""
+        for port in self._ports:
+            port.stop_accepting()
+
+    def close(self) -> None:
+        """End all connections."""
+        for port in self._ports:
+            port.close()

@@ -1,0 +1,55 @@
+"""A client's connection with TLS, between the hub's transport and `Connection`."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Callable
+
+from pyraft_fast._hub import Stream
+from pyraft_fast.security.lobby import Lobby
+from pyraft_fast.security.tunnel import Tunnel
+from pyraft_fast.serving.clients.connection import Connection
+
+
+class SecuredStream(Tunnel, Stream):
+    """What a `Connection` reads from and writes to. It is made when the handshake is done."""
+
+    _above: Connection
+
+    def __init__(
+        self,
+        make: Callable[[], Connection],
+        context: ssl.SSLContext,
+        room: memoryview,
+        lobby: Lobby,
+        failed: Callable[[Exception | None], None],
+    ) -> None:
+        super().__init__(None, context, room, is_server=True, lobby=lobby, failed=failed)
+        self._make = make
+
+    def _begin(self) -> None:
+        self._above = self._make()
+        super()._begin()
+
+    def _deliver(self) -> None:
+        """All that came goes into the parser before the first command is taken, as without TLS."""
+        connection = self._above
+        parser = connection.parser
+        size, count, is_full = 0, 1, True
+        while self._is_reading and (is_full or self._incoming.pending):
+            room = parser.get_buffer()
+            count = self._read(room)
+            if count <= 0:
+                break
+            is_full = count == len(room)
+            parser.buffer_updated(count)
+            size += count
+        if size:
+            connection.came(size)
+        if count == 0:
+            self._end()
+
+    def write_last(self, data: bytearray) -> None:
+        """Write and close. The other side hears of the end with the last bytes."""
+        self.write(data)
+        self.close()

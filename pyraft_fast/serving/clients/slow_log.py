@@ -1,0 +1,72 @@
+"""What took too long: the commands in SLOWLOG, and the worst of each second for LATENCY."""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast.serving.clients.shown import shortened
+from pyraft_fast.serving.replica.timing import NEVER_NS, Stopwatch
+from pyraft_fast.settings import Settings
+
+WORDS_MAX: Final = 32
+LENGTH_MAX: Final = 128  # of a word
+SECONDS_KEPT: Final = 160  # that had something to tell
+NS_PER_US: Final = 1000
+NS_PER_MS: Final = 1_000_000
+
+
+class Slow(NamedTuple):
+    """A command that took long; without a client where another node's client waited for it."""
+
+    number: int
+    seconds: int  # when it ended, epoch
+    took_us: int
+    words: list[str]
+    peer: str
+    client: str
+
+
+class SlowLog:
+    """Of one node. Loop thread only."""
+
+    def __init__(self, stopwatch: Stopwatch) -> None:
+        self._stopwatch = stopwatch
+        self._count = 0
+        self._log_ns = self._event_ns = NEVER_NS
+        self.commands: deque[Slow] = deque()
+        self.seconds: deque[tuple[int, int]] = deque(maxlen=SECONDS_KEPT)  # (epoch, ms)
+        self.worst_ms = 0  # since the last reset
+
+    def choose(self, settings: Settings) -> None:
+        """From now on keep what these settings ask for."""
+        self._log_ns = NEVER_NS if settings.slow_us < 0 else settings.slow_us * NS_PER_US
+        self._event_ns = settings.latency_ms * NS_PER_MS or NEVER_NS
+        self.commands = deque(self.commands, settings.slow_log_max)
+        self._stopwatch.report(min(self._log_ns, self._event_ns), self._note)
+
+    def forget_events(self) -> int:
+        """Begin anew; returns of how many events there was something."""
+        found = int(bool(self.seconds))
+        self.seconds.clear()
+        self.worst_ms = 0
+        return found
+
+    def _note(self, took_ns: int, words: Any, origin: Any) -> None:
+        now = int(time.time())
+        if took_ns >= self._log_ns:
+            self.commands.append(
+                Slow(
+                    self._count, now, took_ns // NS_PER_US,
+                    shortened(words, WORDS_MAX, LENGTH_MAX),
+                    getattr(origin, "peer", ""), getattr(origin, "name", ""),
+                )
+            )  # fmt: skip
+            self._count += 1
+        if took_ns >= self._event_ns:
+            took_ms = took_ns // NS_PER_MS
+            self.worst_ms = max(self.worst_ms, took_ms)
+            if self.seconds and self.seconds[-1][0] == now:
+                took_ms = max(took_ms, self.seconds.pop()[1])
+            self.seconds.append((now, took_ms))

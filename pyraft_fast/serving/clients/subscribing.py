@@ -1,0 +1,268 @@
+"""SUBSCRIBE and its relatives: connections that hear messages, on the node that they are on.
+
+A subscription begins like a read: when this node has all that was acknowledged before. So nobody
+hears what is replayed at a start, or what a slow node is yet to apply. Messages are written behind
+whole replies only.
+
+In RESP2 nobody could tell messages from answers, so who listens there may only send what concerns
+subscriptions. `LISTENING` takes the commands of such a connection, in the place of a transaction.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from pyraft_fast._resp import encode_into
+from pyraft_fast.errors import ClusterDown, CommandError, ExecAbort, RaftException
+from pyraft_fast.limits import HELD_MESSAGES_MAX, SUBSCRIPTIONS_MAX
+from pyraft_fast.protocol.replies import NO_REPLY, Push
+from pyraft_fast.worker.notifications.channels import (
+    KINDS,
+    NAMED,
+    PATTERN,
+    SHARDED,
+    Channels,
+    Message,
+)
+from pyraft_fast.worker.records import OURS, Commands
+
+if TYPE_CHECKING:
+    from pyraft_fast.serving.clients.connection import Connection
+    from pyraft_fast.serving.clients.dispatch import Desk
+    from pyraft_fast.serving.host import Host
+
+COMMANDS: Final = Commands("pubsub")
+SUBSCRIBING: Final = frozenset(f"{kind}subscribe" for kind in KINDS)
+ALLOWED: Final = SUBSCRIBING | {f"{kind}unsubscribe" for kind in KINDS} | {"quit", "reset"}
+
+Words = list[str]
+
+
+class Heard:
+    """Messages that go out behind the confirmation of their subscription."""
+
+    def __init__(self, out: bytearray, proto: int) -> None:
+        self._out = out
+        self._proto = proto
+
+    def hear(self, message: Message) -> None:
+        """Of Listener."""
+        self._out += message.encode(self._proto)
+
+
+class Subscriber:
+    """A connection that listens, and to what, by kind."""
+
+    __slots__ = ("connection", "names")
+
+    def __init__(self, connection: Connection) -> None:
+        self.connection = connection
+        self.names: dict[str, dict[str, None]] = {kind: {} for kind in KINDS}
+
+    def count(self, kind: str) -> int:
+        """How many subscriptions there are, as Redis counts: sharded ones for themselves."""
+        if kind == SHARDED:
+            return len(self.names[SHARDED])
+        return len(self.names[NAMED]) + len(self.names[PATTERN])
+
+
+def channels_of(connection: Connection) -> Channels:
+    """Those of its node."""
+    channels: Channels = connection.desk.host.store.channels
+    return channels
+
+
+def find(connection: Connection) -> Subscriber | None:
+    """What a connection listens to; None for nothing."""
+    found: Subscriber | None = channels_of(connection).clients.get(connection)
+    return found
+
+
+def describe(subscriber: Subscriber | None) -> str:
+    """How many subscriptions there are, as CLIENT LIST shows them."""
+    names = {kind: {} for kind in KINDS} if subscriber is None else subscriber.names
+    return f"sub={len(names[NAMED])} psub={len(names[PATTERN])} ssub={len(names[SHARDED])}"
+
+
+@COMMANDS.connection("SUBSCRIBE channel ...", "2.0.0", "Listens to channels.")
+@COMMANDS.connection("PSUBSCRIBE pattern ...", "2.0.0", "Listens to channels by patterns.")
+@COMMANDS.connection("SSUBSCRIBE shardchannel ...", "7.0.0", "Listens to sharded channels.")
+def subscribe(connection: Connection, words: Words) -> Any:
+    desk: Desk = connection.desk
+    refusal = desk.refusal()
+    if refusal is not None:
+        raise refusal
+    connection.block()
+    channels_of(connection).held[connection] = []
+    desk.catch_up().add_done_callback(
+        lambda done: desk.call_soon(_begin, connection, words, done.value)
+    )
+    return NO_REPLY
+
+
+def _begin(connection: Connection, words: Words, caught_up: Any) -> None:
+    """Subscribe and say so at once, so that no message comes in front of that.
+
+    Programs may publish right behind their SUBSCRIBE, on another connection. Such messages come
+    then, as they do on Redis.
+    """
+    channels = channels_of(connection)
+    held = channels.held.pop(connection, [])
+    if connection.transport is None:
+        return
+    if len(held) > HELD_MESSAGES_MAX:
+        connection.cut()
+        return
+    error = connection.desk.refusal()
+    if not isinstance(caught_up, RaftException):
+        channels.is_current = True
+    elif not (isinstance(caught_up, ClusterDown) and channels.is_current):
+        error = caught_up
+    # Without a leader there are no messages: who can hear the next ones may wait for them.
+    if error is not None:
+        connection.unblock(error, None)
+        return
+    out = bytearray()
+    new = Channels()  # those that begin now
+    for each in (words, *_sent_with_it(connection)):
+        _join(connection, each, out, new)
+    for channel, text, is_sharded in held:
+        (new.publish_sharded if is_sharded else new.publish)(channel, text)
+    limit(connection)
+    connection.unblock({"bypass": out}, None)
+
+
+def _sent_with_it(connection: Connection) -> list[Words]:
+    """More subscriptions that were here when the read began, so that it is good for them, too.
+
+    Client libraries send one for each channel, and may have thousands.
+    """
+    if connection.permit is not None:
+        return []  # each is looked at by itself
+    held: list[Words] = connection.held
+    count = 0
+    while count < len(held) and len(held[count]) > 1 and held[count][0].lower() in SUBSCRIBING:
+        count += 1
+    connection.held = held[count:]
+    return held[:count]
+
+
+def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -> None:
+    verb = words[0].lower()
+    kind = verb.removesuffix("subscribe")
+    channels = channels_of(connection)
+    subscriber, heard = find(connection) or Subscriber(connection), Heard(out, connection.proto)
+    if sum(map(len, subscriber.names.values())) + len(words) - 1 > SUBSCRIPTIONS_MAX:
+        error = CommandError(f"a connection has at most {SUBSCRIPTIONS_MAX:,} subscriptions")
+        encode_into(out, error, connection.proto)
+        return
+    channels.clients[connection] = subscriber
+    for name in words[1:]:
+        if name not in subscriber.names[kind]:
+            subscriber.names[kind][name] = None
+            channels.join(connection, kind, name)
+            new.join(heard, kind, name)
+        encode_into(out, Push([verb, name, subscriber.count(kind)]), connection.proto)
+
+
+@COMMANDS.connection("UNSUBSCRIBE [channel ...]", "2.0.0", "Listens to channels no more.")
+@COMMANDS.connection("PUNSUBSCRIBE [pattern ...]", "2.0.0", "Gives up patterns, or all.")
+@COMMANDS.connection("SUNSUBSCRIBE [shardchannel] ...", "7.0.0", "Gives up sharded channels.")
+def unsubscribe(connection: Connection, words: Words) -> Any:
+    verb = words[0].lower()
+    kind = verb.removesuffix("unsubscribe")
+    subscriber = find(connection) or Subscriber(connection)
+    names: list[str | None] = [*(words[1:] or subscriber.names[kind])]
+    out = bytearray()
+    for name in names or [None]:
+        if name is not None:
+            _leave(subscriber, kind, name)
+        encode_into(out, Push([verb, name, subscriber.count(kind)]), connection.proto)
+    limit(connection)
+    return {"bypass": out}
+
+
+def _leave(subscriber: Subscriber, kind: str, name: str) -> None:
+    if name in subscriber.names[kind]:
+        channels = channels_of(subscriber.connection)
+        del subscriber.names[kind][name]
+        channels.leave(subscriber.connection, kind, name)
+        if not any(subscriber.names.values()):
+            del channels.clients[subscriber.connection]
+
+
+def end(connection: Connection) -> None:
+    """Tell a connection of nothing more: neither of channels nor of the keys that it has read."""
+    connection.desk.host.store.changes.tracking.end(connection)
+    channels_of(connection).held.pop(connection, None)
+    subscriber = find(connection)
+    if subscriber is not None:
+        for kind in KINDS:
+            for name in list(subscriber.names[kind]):
+                _leave(subscriber, kind, name)
+        limit(connection)
+
+
+def close_all(host: Host, reason: str) -> None:
+    """Messages pass this node by: who listens must learn that, and may go to another node.
+
+    Who keeps what it has read forgets it, and may stay.
+    """
+    host.store.changes.tracking.forget()
+    host.store.channels.deliver()
+    clients: list[Connection] = list(host.store.channels.clients)
+    if clients:
+        host.log_warn(f"closes {len(clients)} clients that subscribe: {reason}")
+    for connection in clients:
+        connection.flush()
+        if connection.transport is not None:
+            connection.transport.abort()
+
+
+# What a connection that listens may send in RESP2
+
+
+class Listening:
+    """See above: in the place of a transaction."""
+
+
+LISTENING: Final = Listening()
+
+
+def limit(connection: Connection) -> None:
+    """Its subscriptions or its protocol may have changed: let it send what fits to them."""
+    if connection.proto == 2 and find(connection) is not None:
+        connection.transaction = LISTENING
+    elif connection.transaction is LISTENING:
+        connection.transaction = None
+
+
+def run_listening(desk: Desk, connection: Connection, commands: list[Words]) -> int:
+    """Take commands as long as that is so; returns how many were taken."""
+    for position, words in enumerate(commands):
+        if connection.transaction is not LISTENING or connection.blocked or connection.closing:
+            return position
+        row = desk.rows.find(words[0])
+        if row is None or not row.least <= len(words) <= row.most:
+            connection.reply(desk.unusable(connection, row, words))
+        elif row.name == "ping":
+            connection.reply(["pong", words[1] if len(words) > 1 else ""])
+        elif row.name in ALLOWED:
+            desk.run_alone(connection, row, words)
+        else:
+            connection.reply(_out_of_place(row.name, words))
+    return len(commands)
+
+
+def _out_of_place(name: str, words: Words) -> RaftException:
+    """The error of Redis, which names a command with its subcommand if it has some."""
+    ours = OURS.get(name)
+    if ours is not None and ours.syntax.startswith(("subcommand", "[subcommand", "<")):
+        name = f"{name}|{words[1].lower():.128}"
+    text = (
+        f"Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
+        "are allowed in this context"
+    )
+    if name == "exec":
+        return ExecAbort(f"Transaction discarded because of: {text}")
+    return CommandError(text)

@@ -1,0 +1,265 @@
+"""Commands whose callers wait at this node, until something is there for them.
+
+A caller waits in the queue of each key that its command asked for. When an entry has touched such a
+key, the command runs again: of those that take something as many as there are elements, longest
+waiting first, and all others. Who finds nothing, since somebody was quicker, keeps its place. So a
+caller that waits costs no log entry and no polling, and only the attempt that finds something goes
+through the log.
+
+An element that was taken for a caller who is gone by then is put back where it was.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterable, Mapping
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from pyraft_fast.errors import SURELY_NOT, RaftException
+from pyraft_fast.future import Future
+from pyraft_fast.serving.clients.dispatch import Call
+from pyraft_fast.serving.clients.parked import Parked
+from pyraft_fast.serving.replica.execution import IDLE_SCORE_MIN
+from pyraft_fast.worker.data.databases import database_at
+from pyraft_fast.worker.waiting import Wait, give_back_of
+
+if TYPE_CHECKING:
+    from pyraft_fast.serving.clients.dispatch import Desk
+    from pyraft_fast.serving.replica.row import Row
+    from pyraft_fast.worker.data.store import Store
+
+Keys: TypeAlias = Mapping[int, Iterable[Any]]  # by database
+# Who waits for a key, longest first: those who take from the same elements together (`Wait.share`),
+# and under None those who only look.
+Queues: TypeAlias = "dict[tuple[Any] | None, dict[Waiter, None]]"
+AGAIN_SECONDS: Final = 0.1  # after an attempt that surely did not happen
+
+
+class Waiter(Parked):
+    """A caller that waits, and the answer it gets."""
+
+    __slots__ = (
+        "born",
+        "database",
+        "has_missed",
+        "is_trying",
+        "keys",
+        "last_word",
+        "offset",
+        "otherwise",
+        "row",
+        "timer",
+        "wait",
+        "waits",
+    )
+
+    def __init__(self, waits: Waits, row: Row, words: Any, offset: int, now: float) -> None:
+        super().__init__(words, offset)
+        self.waits = waits
+        self.row = row
+        self.database = database_at(offset)
+        self.born = now
+        self.keys: tuple[Any, ...] = ()
+        self.otherwise: Any = None
+        self.wait: Wait | None = None  # what its command said when it found nothing
+        self.is_trying = False
+        self.last_word: RaftException | None = None  # if its attempt finds nothing
+        self.has_missed = False  # a key was touched meanwhile, behind what was found
+        self.timer: asyncio.TimerHandle | None = None
+
+    def leave(self, answer: Any) -> None:
+        """Of Parked: its client is gone or was told to go on, or the node stops."""
+        self.waits.end(self, answer)
+
+    def abandon(self) -> None:
+        """Of Future, from any thread: the program that called does not wait any more."""
+        self.waits.abandon(self)
+
+
+class Attempt(Call):
+    """One run of a waiter's command."""
+
+    __slots__ = ("waiter",)
+
+    waiter: Waiter
+
+    def answer(self, value: Any) -> None:
+        """Of Origin: at the place of the command, before later entries can pass unnoticed."""
+        if isinstance(value, Wait):
+            self.waiter.waits.park(self.waiter, value)
+        super().answer(value)
+
+
+class Waits:
+    """Everybody who waits at this node. Loop thread only."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, desk: Desk) -> None:
+        self._loop = loop
+        self._desk = desk
+        # Who waits for each key, by database. Stores look here whether a key counts.
+        self._queues: dict[int, dict[Any, Queues]] = {}
+        self.waiters: dict[Waiter, None] = {}
+
+    def count_parked(self) -> int:
+        """How many surely have a place in the queue of a key: their command has found nothing."""
+        return sum(waiter.wait is not None for waiter in self.waiters)
+
+    def begin(self, row: Row, words: Any, offset: int) -> Future:
+        """Run a command that may wait; the future gets its answer."""
+        waiter = Waiter(self, row, words, offset, self._loop.time())
+        self.waiters[waiter] = None
+        self._queues.setdefault(waiter.database, {})  # looked at from here on
+        row.idle_score = IDLE_SCORE_MIN  # where there seems to be nothing, the log is not asked
+        self._desk.look_once(row, words)
+        self._try(waiter)
+        return waiter
+
+    def run(self, row: Row, words: Any, offset: int) -> Future:
+        """Run a command that does not wait; the future gets its answer."""
+        call = Call(list(words), offset, Future(words))
+        self._desk.take_row(call, row)
+        return call.future
+
+    def _try(self, waiter: Waiter) -> None:
+        if waiter.is_trying or waiter.done():
+            waiter.has_missed = True
+            return
+        waiter.is_trying = True
+        if waiter.wait is not None and waiter.wait.takes:
+            waiter.row.idle_score = 0  # there is something now
+        attempt = Attempt(list(waiter.cmd), waiter.worker_offset, Future(waiter.cmd))
+        attempt.waiter = waiter
+        attempt.future.add_done_callback(lambda done: self._tried(waiter, done.value))
+        self._desk.take_row(attempt, waiter.row)
+
+    def _tried(self, waiter: Waiter, value: Any) -> None:
+        waiter.is_trying = False
+        if isinstance(value, Wait) and waiter.last_word is not None:
+            self.end(waiter, waiter.last_word)
+            return
+        if isinstance(value, Wait):  # it is parked
+            if waiter.has_missed:  # the answer was on hold
+                self._try(waiter)
+            return
+        if isinstance(value, SURELY_NOT) and waiter.keys:
+            self._loop.call_later(AGAIN_SECONDS, self._try, waiter)  # it has waited, and goes on
+            return
+        is_gone = waiter.done()
+        keys = waiter.keys
+        self.end(waiter, value)
+        if is_gone and not isinstance(value, BaseException):
+            self._give_back(waiter, value)
+        self.touched({waiter.database: keys})  # there may be more for the next one
+
+    def _give_back(self, waiter: Waiter, value: Any) -> None:
+        words_of = give_back_of(waiter.row.function)
+        for words in () if words_of is None else words_of(waiter.cmd, value):
+            self._put_back(words, waiter.worker_offset)
+
+    def _put_back(self, words: Any, offset: int) -> None:
+        """Nobody else has it, so this goes on until it is written, or may be."""
+        call = Call(words, offset, Future(words))
+        call.future.add_done_callback(lambda done: self._was_put_back(words, offset, done.value))
+        self._desk.write_last(call)
+
+    def _was_put_back(self, words: Any, offset: int, value: Any) -> None:
+        if isinstance(value, SURELY_NOT) and self._desk.closed is None:
+            self._loop.call_later(AGAIN_SECONDS, self._put_back, words, offset)
+
+    def park(self, waiter: Waiter, wait: Wait) -> None:
+        """A command found nothing: from now on its keys count."""
+        waiter.has_missed = False
+        if waiter.keys or waiter.done():
+            return  # it has kept its place, or does not need one any more
+        waiter.keys, waiter.otherwise, waiter.wait = wait.keys, wait.otherwise, wait
+        waiter.cmd = waiter.cmd if wait.words is None else wait.words
+        queues = self._queues[waiter.database]
+        for key in wait.keys:
+            queues.setdefault(key, {}).setdefault(_group_of(wait), {})[waiter] = None
+        if wait.seconds is not None:
+            at = waiter.born + wait.seconds
+            waiter.timer = self._loop.call_at(at, self.end, waiter, wait.otherwise)
+
+    def end(self, waiter: Waiter, answer: Any) -> None:
+        """Give a waiter its answer, if it has none."""
+        self.waiters.pop(waiter, None)
+        if waiter.timer is not None:
+            waiter.timer.cancel()
+        if waiter.wait is not None and not waiter.done():
+            self._leave(waiter, self._queues[waiter.database], _group_of(waiter.wait))
+        waiter.set(answer)
+
+    def _leave(self, waiter: Waiter, queues: dict[Any, Queues], group: tuple[Any] | None) -> None:
+        for key in waiter.keys:
+            del queues[key][group][waiter]
+            if not queues[key][group]:
+                del queues[key][group]
+            if not queues[key]:
+                del queues[key]
+
+    def abandon(self, waiter: Waiter) -> None:
+        """See `Waiter.abandon`."""
+        with contextlib.suppress(RuntimeError):  # the loop is closed, and has answered all
+            self._loop.call_soon_threadsafe(self.end, waiter, None)
+
+    def end_all(self, error: RaftException) -> None:
+        """The node stops, or cannot serve any more.
+
+        Whose attempt is in the log already, and cannot be undone, is told what becomes of it.
+        """
+        for waiter in list(self.waiters):
+            row = waiter.row
+            if waiter.is_trying and row.write and give_back_of(row.function) is None:
+                waiter.last_word = error
+            else:
+                self.end(waiter, error)
+
+    def look(self) -> None:
+        """From now on note which of the keys are touched that somebody waits for."""
+        for database, queues in self._queues.items():
+            self._store(database).notes.ask(queues)
+
+    def look_away(self) -> Keys:
+        """End that; returns them."""
+        hits = {}
+        for database in self._queues:
+            notes = self._store(database).notes
+            notes.ask(None)
+            hits[database] = notes.take_hits()
+        return hits
+
+    def _store(self, database: int) -> Store:
+        return self._desk.host.store.databases.enter(database)
+
+    def touched(self, keys: Keys) -> None:
+        """An entry has changed these keys, or may have."""
+        for database, names in keys.items():
+            self._touched(database, names)
+
+    def _touched(self, database: int, keys: Iterable[Any]) -> None:
+        queues = self._queues[database]
+        for key in keys:
+            if key not in queues:
+                continue
+            value = self._store(database).data.get(key)
+            for group, queue in queues[key].items():
+                if group is None:
+                    chosen = [waiter for waiter in queue if _room(waiter, key, value) > 0]
+                else:  # however many wait, as many as may find something
+                    chosen = list(islice(queue, max(0, _room(next(iter(queue)), key, value))))
+                for waiter in chosen:
+                    self._loop.call_soon(self._try, waiter)
+
+    def all_touched(self) -> None:
+        """The data came from elsewhere: nobody knows what has changed."""
+        self.touched({database: list(queues) for database, queues in self._queues.items()})
+
+
+def _group_of(wait: Wait) -> tuple[Any] | None:
+    return (wait.share,) if wait.takes else None
+
+
+def _room(waiter: Waiter, key: Any, value: Any) -> int:
+    return 0 if waiter.wait is None else waiter.wait.room(key, value)

@@ -1,0 +1,159 @@
+"""WATCH at this node: which of its clients watch, and what an EXEC behind it does.
+
+WATCH puts the keys into the log, under a number that no other watch of this session has. EXEC puts
+that number there with the writes of the transaction, as one command: each node finds out whether
+the watch is whole, and runs all of them or none (`worker.data.watches`). The reads between the
+writes run here alone, at their places.
+
+UNWATCH, DISCARD and the like are answered at once. Once a second this node looks which of its
+watches nobody needs any more, also those of its earlier starts, and an entry takes them away.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+from pyraft_fast.errors import CommandError
+from pyraft_fast.future import Future
+from pyraft_fast.limits import WATCH_BYTES_MAX
+from pyraft_fast.protocol.replies import NIL_ARRAY
+from pyraft_fast.serving.clients.dispatch import Call
+from pyraft_fast.serving.replica.apply import RIDING, Applier
+from pyraft_fast.serving.replica.inner import Inner
+from pyraft_fast.serving.replica.row import NOWHERE
+from pyraft_fast.serving.replica.rows import nowhere
+from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
+from pyraft_fast.worker.data.databases import database_at
+from pyraft_fast.worker.data.watches import EXEC, LEVEL, UNWATCH, WATCH, Watch, Watched, cost_of
+
+if TYPE_CHECKING:
+    from pyraft_fast.serving.clients.connection import Connection
+    from pyraft_fast.serving.clients.dispatch import Desk
+    from pyraft_fast.serving.clients.transactions import Transaction
+    from pyraft_fast.serving.upgrades.versions import Versions
+    from pyraft_fast.worker.words import Words
+
+INSIDE_BITS: Final = 40  # of a position, below the place inside an EXEC
+
+
+class Watching:
+    """Loop thread only."""
+
+    def __init__(
+        self, desk: Desk, versions: Versions, applier: Callable[[], Applier], inner: Inner
+    ) -> None:
+        self._desk = desk
+        self._inner = inner
+        self._versions = versions
+        self._applier = applier
+        self._databases = desk.host.store.databases
+        watches = desk.host.store.watches
+        watches.execute = self._execute
+        watches.counts = self._counts
+        self._by_client: dict[Connection, Watched] = {}
+        self._waiting: dict[Watch, Transaction] = {}  # for the verdict
+        self._number = 0
+
+    # Clients
+
+    def watch(self, client: Connection, keys: list[str]) -> None:
+        """Let the next transaction of a client depend on these keys. The log gives the answer.
+
+        Raises RaftException where they cannot be watched.
+        """
+        error = self._desk.refusal() or self._versions.need(LEVEL, WATCH)
+        if client.offset == NOWHERE:
+            error = nowhere()
+        if error is not None:
+            raise error
+        known = self._by_client.get(client)
+        nbytes = cost_of(keys) + (0 if known is None else known.nbytes)
+        if nbytes > WATCH_BYTES_MAX:
+            raise CommandError(f"a client can watch keys of {WATCH_BYTES_MAX:,} bytes at most")
+        proposer = self._desk.proposer
+        if known is None:
+            self._number += 1
+            watch = Watch(self._applier().incarnation, proposer.start, self._number)
+            known = Watched(watch, 0, ())
+        number = database_at(client.offset)
+        is_new = number not in known.databases
+        words = [WATCH, list(known.watch), keys, is_new, *((number,) if number else ())]
+        proposer.write(client, words, SYSTEM_OFFSET)
+        databases = (*known.databases, number) if is_new else known.databases
+        self._by_client[client] = Watched(known.watch, nbytes, databases)
+
+    def leave(self, client: Connection) -> Watched | None:
+        """A client watches nothing any more; returns what it watched until now."""
+        return self._by_client.pop(client, None)
+
+    def propose(self, transaction: Transaction, watched: Watched) -> None:
+        """Let a transaction take effect if the watch is whole. Raises CommandError."""
+        writes = [
+            [row.offset, *words] if row.offset else words
+            for row, words in transaction.commands
+            if row.write
+        ]
+        databases = () if watched.databases == (0,) else watched.databases
+        words = [EXEC, list(watched.watch), writes, *databases]
+        self._desk.proposer.write(transaction, words, SYSTEM_OFFSET)
+        self._waiting[watched.watch] = transaction
+
+    def forget(self, watch: Watch) -> None:
+        """Nobody waits for the answers of a transaction any more."""
+        self._waiting.pop(watch, None)
+
+    def second_passed(self) -> None:
+        """Take away the watches of this node that no client has."""
+        clients, proposer = self._desk.clients, self._desk.proposer
+        for client in [one for one in self._by_client if one.id not in clients]:
+            del self._by_client[client]
+        used = {watched.watch for watched in self._by_client.values()}
+        incarnation = self._applier().incarnation
+        known = [store.watches.of(incarnation) for store in self._databases.all()]
+        unused = {watch for watches in known for watch in watches} - used
+        if unused and proposer.serving and not (proposer.full or self._desk.refusal()):
+            words = [UNWATCH, list(map(list, sorted(unused)))]
+            proposer.write(Call(words, SYSTEM_OFFSET, Future(words)), words, SYSTEM_OFFSET)
+
+    # The log
+
+    def _counts(self) -> bool:
+        """Of Watches: whether a command of the log runs, and no read that only this node has."""
+        applier = self._applier()
+        return applier.applying and not applier.position & RIDING
+
+    def _execute(self, node: Any, words: Words) -> Any:
+        """Of Watches: the writes of a transaction, or nothing where its watch is broken."""
+        _, name, writes, *databases = words
+        watch = Watch(*name)
+        transaction = self._waiting.pop(watch, None)
+        known = [self._databases.enter(number).watches for number in databases or (0,)]
+        is_whole = all(watches.is_whole(watch) for watches in known)
+        for watches in known:
+            watches.end(watch)
+        if not is_whole:
+            return NIL_ARRAY
+        store, applier = node.store, self._applier()
+        store.notes.end(EXEC, store.data, store.deadlines)  # each write has notes of its own
+        place = applier.position
+        if transaction is None:
+            for number, write in enumerate(writes, 1):
+                self._run(write, place | number << INSIDE_BITS)
+            return []
+        left = enumerate(writes, 1)
+        for row, asked in transaction.commands:
+            if row.write:
+                number, write = next(left)
+                answer = self._run(write, place | number << INSIDE_BITS)
+            else:
+                applier.position = place | RIDING
+                answer = row.perform(node, asked)
+            transaction.encode(answer)
+        return []
+
+    def _run(self, words: Words, position: int) -> Any:
+        """Run a write as if it stood in the log by itself; the place decides its dice."""
+        self._applier().position = position
+        offset, words = (words[0], words[1:]) if isinstance(words[0], int) else (0, words)
+        return self._inner.run(offset, words)

@@ -1,0 +1,54 @@
+"""What others on the network may do with a node: it says so at its start, or refuses them."""
+
+from __future__ import annotations
+
+from pyraft_fast.address import is_loopback
+from pyraft_fast.errors import Denied
+from pyraft_fast.serving.process.startup import first_place, host_of
+from pyraft_fast.settings import Settings
+
+
+def exposure(settings: Settings) -> list[str]:
+    """What whoever reaches the node can do, a line each. Nothing is said of one that nobody can."""
+    said = []
+    if settings.has_door and settings.accept_unproven:
+        said.append(
+            "nodes that prove nothing are let in, as --accept-unproven says; when all nodes have "
+            "what the others ask for, start this one without it"
+        )
+    if is_loopback(settings.bind_host) or is_loopback(first_place(settings.bind_host)):
+        return said
+    if _lets_anyone_in(settings) and not settings.protected:
+        said.append(
+            f"other machines can reach port {settings.port}, and no password is asked for: whoever "
+            "does can read and change all data. Set one with --requirepass, or keep other machines "
+            "out with --protected"
+        )
+    if not settings.has_door:
+        said.append(
+            f"other machines can reach port {settings.port + 1}, and whoever does can act as a "
+            "node of this cluster: give all nodes the same --cluster-secret-file"
+        )
+    return said
+
+
+def _lets_anyone_in(settings: Settings) -> bool:
+    """Whether some port serves clients that have shown nothing."""
+    is_certified = settings.tls_port == settings.port and settings.tls_auth_clients == "yes"
+    return settings.password is None and not is_certified
+
+
+def refuse_stranger(settings: Settings, lets_in: bool, peer: str) -> Denied | None:
+    """What a client at "host:port" is told that protected mode keeps out, in Redis' words.
+
+    `lets_in`: the user `default` needs no password, neither by the settings nor by `ACL SETUSER`.
+    """
+    if not (settings.protected and lets_in) or is_loopback(host_of(peer)):
+        return None
+    return Denied(
+        "Redis is running in protected mode because protected mode is enabled and no password is "
+        "set for the default user. In this mode connections are only accepted from the loopback "
+        "interface. If you want to connect from external computers, start the node with "
+        "--requirepass, or without --protected, or send 'CONFIG SET protected-mode no' from the "
+        "machine that it runs on."
+    )

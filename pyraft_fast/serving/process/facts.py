@@ -1,0 +1,138 @@
+"""The facts INFO and its relatives show, gathered from what the serving loop already knows.
+
+Nothing here asks or waits: consensus' own facts are those of its last status, at most a second
+old. The keys are documented in `worker.admin.info`.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from typing import Any, Final
+
+from pyraft_fast.limits import CLIENTS_MAX
+from pyraft_fast.serving.clients.removal import REMOVED
+from pyraft_fast.serving.host import Host
+from pyraft_fast.serving.process.service import Service
+from pyraft_fast.serving.replica.members import Member
+from pyraft_fast.serving.replica.roles import LETTERS
+from pyraft_fast.settings import Settings
+from pyraft_fast.version import VERSION
+
+PROGRESS: Final = ("match", "lag", "contact_ms", "state", "inflight_bytes", "queued_bytes")
+
+
+def known_members(service: Service) -> list[Member]:
+    """Everyone in the cluster; a removed node is not, though its log never says so."""
+    is_out = service.role.role == REMOVED
+    nid = service.settings.nid
+    return [m for m in service.applier.members.members if not (is_out and m.nid == nid)]
+
+
+def members_of(service: Service) -> list[dict[str, Any]]:
+    """Everyone in the cluster, with what a leader knows of their progress."""
+    peers = {peer.get("nid"): peer for peer in service.status.get("peers", [])}
+    listed = []
+    for member in known_members(service):
+        shown: dict[str, Any] = {"nid": member.nid, "addr": member.addr, "role": member.role}
+        progress = peers.get(member.nid, {})
+        for name in PROGRESS:
+            if name in progress:
+                shown[name] = progress[name]
+        listed.append(shown)
+    return listed
+
+
+def _links(settings: Settings) -> str:
+    """What nodes show each other."""
+    shown = ["secret"] if settings.has_secret else []
+    return ",".join([*shown, "tls"] if settings.tls_cluster else shown) or "open"
+
+
+def _part_of(role: str, nid: str, members: list[Member]) -> str:
+    """The role that people see: a learner may be one that stays without a vote."""
+    if role == "learner" and any(m.nid == nid and m.role == "observer" for m in members):
+        return "observer"
+    return role
+
+
+def _statistics(service: Service) -> dict[str, Any]:
+    """What became of commands and memory; the tallies go on counting."""
+    return {
+        **service.memory.facts(),
+        "tallies": service.rows.tallies,
+        "other_tallies": (service.rows.unknown, service.proposer.refused),
+        "tracking_clients": len(service.host.store.changes.tracking.clients),
+    }
+
+
+def gather(host: Host, settings: Settings, service: Service | None) -> dict[str, Any]:
+    """One flat dict; without a service only what is known before the start."""
+    found: dict[str, Any] = {
+        "version": VERSION,
+        "nid": settings.nid,
+        "addr": settings.addr,
+        "clients_max": CLIENTS_MAX,
+        "process_id": os.getpid(),
+        "fsync": settings.fsync,
+        "reads": settings.reads,
+        "password": settings.password is not None,
+        "tls_port": settings.tls_port or 0,
+        "links": _links(settings),
+        "role": "joining",
+        "state": "c",
+    }
+    if service is None:
+        return found
+    role, stats, status = service.role, service.desk.stats, service.status
+    writer = service.saving.writer
+    wal = dict(status.get("wal", {}))
+    members = known_members(service)
+    found.update(
+        run_id=f"{service.applier.incarnation:020x}{os.getpid():020x}"[-40:],
+        cluster=service.cluster or status.get("cluster", 0),
+        incarnation=service.applier.incarnation,
+        uptime_seconds=int(time.monotonic() - service.born),
+        connected_clients=len(service.desk.clients),
+        clients_max=service.desk.clients_max,
+        waiting_clients=service.waits.count_parked(),
+        connections_total=stats.connections,
+        connections_rejected=stats.rejected,
+        commands_total=stats.commands,
+        commands_per_second=stats.per_second,
+        input_bytes=stats.bytes_in,
+        output_bytes=stats.bytes_out,
+        handlers_failed=sum(service.rows.failures.values()),
+        callbacks_failed=service.callbacks.failures,
+        loading=service.desk.loading,
+        last_save_seconds=service.saving.seconds,
+        saving=writer.busy,
+        last_save_ok=not writer.last_error,
+        log_commands=service.applier.commands,
+        snapshot_index=service.saving.index,
+        role=_part_of(role.role, settings.nid, members),
+        state=LETTERS.get(role.role, "c"),
+        term=role.term,
+        index=service.applier.index,
+        commit_index=max(service.applier.index, int(status.get("commit", 0) or 0)),
+        last_index=int(status.get("last", 0) or 0),
+        leader_nid=role.leader_nid,
+        leader_addr=role.leader_addr,
+        serving=role.serving,
+        members=members_of(service),
+        voters=[member.nid for member in members if member.role == "voter"],
+        learners=[member.nid for member in members if member.role != "voter"],
+        observers=[member.nid for member in members if member.role == "observer"],
+        syncs=wal.pop("syncs", []),
+        wal=wal,
+        links_unproven=status.get("links_unproven", []),
+        consensus_pid=service.consensus.pid if service.consensus is not None else 0,
+        consensus_restarts=service.restarts.total,
+        **{f"reads_{level}": count for level, count in service.gate.reads.items()},
+        pending_batches=service.proposer.pending_batches,
+        **service.guard.facts(),
+        **service.versions.facts(),
+        clock_off_ms=service.clocks.off_ms,
+        **_statistics(service),
+    )
+    return found

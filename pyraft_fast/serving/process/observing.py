@@ -1,0 +1,100 @@
+"""What monitoring shows of a node beyond INFO: its processes, its disk, and whether it is ready."""
+
+from __future__ import annotations
+
+import os
+import time
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast.serving.host import Host
+from pyraft_fast.serving.process import facts
+from pyraft_fast.serving.process.service import Service
+from pyraft_fast.settings import Settings
+
+TICKS: Final = os.sysconf("SC_CLK_TCK")
+PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
+REACHED_MS_MAX: Final = 5000  # since a member was last heard of
+CPU_AT, RSS_AT = 11, 21  # in /proc/PID/stat, behind the name
+
+
+class Usage(NamedTuple):
+    """What a process has used of its machine."""
+
+    cpu_seconds: float
+    memory_bytes: int
+
+
+def usage_of(pid: int) -> Usage:
+    """Of any process; zeros where it is gone."""
+    try:
+        with open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:
+            fields = file.read().rpartition(")")[2].split()
+        spent = int(fields[CPU_AT]) + int(fields[CPU_AT + 1])
+        return Usage(spent / TICKS, int(fields[RSS_AT]) * PAGE_BYTES)
+    except (OSError, ValueError, IndexError):
+        return Usage(0.0, 0)
+
+
+def gather(host: Host, settings: Settings, service: Service) -> dict[str, Any]:
+    """The facts of INFO, and these. Loop thread only."""
+    found = facts.gather(host, settings, service)
+    writer = service.saving.writer
+    found.update(
+        unready=why_not_ready(service),
+        processes={
+            "serving": usage_of(os.getpid()),
+            "consensus": usage_of(found["consensus_pid"])
+            if found["consensus_pid"]
+            else Usage(0, 0),
+        },
+        databases={
+            str(store.number): (len(store.data), len(store.deadlines))
+            for store in host.store.databases.selectable()
+            if store.data or not store.number
+        },
+        commits=service.proposer.commits,
+        rounds=service.gate.round_times,
+        written_total=service.applier.commands_total,
+        snapshot_bytes=writer.last_bytes,
+        snapshot_took_seconds=writer.last_seconds,
+        snapshot_failures=writer.failures,
+        recent=list(service.recent),
+        time=time.time(),
+        **_disk(settings.folder),
+        **_reached(found),
+    )
+    return found
+
+
+def why_not_ready(service: Service) -> str:
+    """Why this node cannot answer reads and writes now; "" if it can."""
+    refusal = service.desk.refusal()
+    if refusal is not None:
+        return str(refusal)
+    if service.role.role == "joining":
+        return "the node is yet to join its cluster"
+    if not service.role.serving:
+        return "no leader is known or reachable"
+    if not service.proposer.serving:
+        return "the node is yet to learn the time or the commands of the others"
+    return "more writes wait than may" if service.proposer.full else ""
+
+
+def _disk(folder: str) -> dict[str, int]:
+    try:
+        disk = os.statvfs(folder)
+    except OSError:
+        return {}
+    unit = disk.f_frsize
+    return {"disk_bytes": disk.f_blocks * unit, "disk_free_bytes": disk.f_bavail * unit}
+
+
+def _reached(found: dict[str, Any]) -> dict[str, int]:
+    """How many voters a leader has heard of lately, itself among them."""
+    if found["role"] != "leader":
+        return {}
+    others = [
+        one for one in found["members"] if one["nid"] != found["nid"] and one["role"] == "voter"
+    ]
+    near = sum(0 <= one.get("contact_ms", -1) <= REACHED_MS_MAX for one in others)
+    return {"voters_reached": near + (found["nid"] in found["voters"])}

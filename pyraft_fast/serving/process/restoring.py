@@ -1,0 +1,160 @@
+"""`-l` and `restore`: a backup that a new cluster begins with, put into a node's empty folder.
+
+The file may be one of ours or pyraft's text. Its items are written as a snapshot beside the node's
+files; consensus founds a cluster on top of it, so that other nodes get it like any snapshot, or
+removes it when the node finds a cluster. A node that has files goes on with them: the flag may stay
+in the command line of a service. `restore` does the same before a start, and leaves a mark for it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import time
+from collections.abc import Iterator
+from typing import Any, Final
+
+from pyraft_fast._entry import crc32c
+from pyraft_fast.errors import CommandError, StorageError
+from pyraft_fast.limits import MIB
+from pyraft_fast.serving.process.startup import make_folder
+from pyraft_fast.settings import Settings
+from pyraft_fast.storage import legacy, names, snapshot
+from pyraft_fast.storage.disk import OS_DISK, failed
+from pyraft_fast.storage.segments import is_blank
+from pyraft_fast.worker.data.agreement import read_agreement
+from pyraft_fast.worker.data.codes import STREAM, TREE, WATCH, freeze, thaw
+from pyraft_fast.worker.data.stream_codes import shift_times
+from pyraft_fast.worker.types import RedisList
+
+_TOP_BYTES: Final = 4096
+_TEXT_STARTS: Final = b"{"  # pyraft's snapshot is a dict's text; ours begins with a record's length
+Items = Iterator[tuple[Any, int, Any, int | None]]
+
+
+def import_snapshot(path: str, settings: Settings) -> str:
+    """Put the data of `path` beside this node's files; returns which bytes they came from.
+
+    "" and nothing is done where the node has a log. Raises StorageError when `path` is no snapshot.
+    """
+    make_folder(settings.folder)
+    if has_log(settings.folder, settings.nid):
+        return ""
+    return put_beside(path, settings.folder, settings.nid)
+
+
+def has_log(folder: str, nid: str) -> bool:
+    """Whether a node has a log in which there is something. Raises StorageError."""
+    return bool(names.segments(os.listdir(folder), nid)) and not is_blank(OS_DISK, folder, nid)
+
+
+def put_beside(path: str, folder: str, nid: str) -> str:
+    """Write the snapshot that a new cluster begins with; returns which bytes it came from.
+
+    Raises StorageError when `path` is no snapshot.
+    """
+    top = _top(path)
+    if top.lstrip().startswith(_TEXT_STARTS):
+        items, now = legacy_items(path), time.time_ns() // 1_000_000
+    elif snapshot.MAGIC.encode() not in top and not path.endswith(names.SNAPSHOT):
+        raise StorageError(f"{path} is no snapshot, neither of this program nor of pyraft")
+    else:
+        meta = snapshot.verify_snapshot(path)
+        shift_ms = read_agreement(meta.agreement).shift_ms if meta.agreement else 0
+        items, now = _by_the_wall(snapshot.read_items(path), shift_ms), meta.time_ms + shift_ms
+    target = names.joined(folder, names.load_name(nid))
+    head = snapshot.Meta(
+        cluster=0, index=1, term=1, time_ms=now, membership=b"", sessions={}, keys=0
+    )
+    with contextlib.suppress(OSError):  # of an earlier start that was interrupted
+        os.unlink(target + names.TEMPORARY)
+    snapshot.write_snapshot(target, head, items)
+    return _fingerprint(path)
+
+
+def restore(path: str, folder: str, nid: str) -> None:
+    """Let the next start of a node begin with this backup. Raises StorageError."""
+    said = put_beside(path, folder, nid)
+    mark = names.joined(folder, names.restore_name(nid))
+    try:
+        with open(mark, "w") as file:
+            file.write(said)
+            file.flush()
+            os.fsync(file.fileno())
+        OS_DISK.fsync_dir(folder)
+    except OSError as error:
+        raise failed("write", mark, error) from error
+
+
+def restored(folder: str, nid: str) -> str:
+    """Which bytes `restore` has put there for this start; "" where it did not."""
+    try:
+        with open(names.joined(folder, names.restore_name(nid))) as file:
+            said = file.read(_TOP_BYTES)
+    except FileNotFoundError:
+        return ""
+    except OSError as error:
+        raise failed("read", names.restore_name(nid), error) from error
+    return "" if has_log(folder, nid) else said
+
+
+def _by_the_wall(items: Items, shift_ms: int) -> Items:
+    """Items whose deadlines fit a cluster of its own, whose clock begins as the wall clock.
+
+    In the file they are of the log's clock, or negative and of the wall clock
+    (`worker.data.store`).
+    """
+    for key, code, plain, deadline in items:
+        if code == WATCH:  # of clients of the other cluster
+            continue
+        if deadline is not None:
+            deadline = deadline + shift_ms if deadline >= 0 else -deadline
+        if code == STREAM and shift_ms:
+            shift_times(plain, shift_ms)
+        yield key, code, plain, deadline
+
+
+def _fingerprint(path: str) -> str:
+    """Tells files apart; copies of one have the same. Raises StorageError."""
+    size = checksum = 0
+    try:
+        with open(path, "rb") as file:
+            while part := file.read(MIB):
+                size += len(part)
+                checksum = crc32c(part, checksum)
+    except OSError as error:
+        raise StorageError(f"cannot read {path}: {error.strerror}") from None
+    return f"{size} bytes, crc32c {checksum:08x}"
+
+
+def _top(path: str) -> bytes:
+    """The first bytes of a file, which tell what it is. Raises StorageError."""
+    try:
+        with open(path, "rb") as file:
+            return file.read(_TOP_BYTES)
+    except OSError as error:
+        raise StorageError(f"cannot read {path}: {error.strerror}") from None
+
+
+def legacy_items(path: str) -> Items:
+    """The items of pyraft's snapshot text, as the types that commands here work on.
+
+    Raises StorageError naming the key whose value has no form here.
+    """
+    found = legacy.read(path)
+    for key, value in found.items.items():
+        deadline = found.ttl.get(key)
+        try:
+            code, plain = freeze(modern(value))
+        except CommandError as error:
+            raise StorageError(f"{path}: key {key!r}: {error}") from None
+        yield key, code, plain, None if deadline is None else round(deadline * 1000)
+
+
+def modern(value: Any) -> Any:
+    """pyraft's plain list as a RedisList, its nested dicts as trees; other values as they are."""
+    if isinstance(value, list):
+        return RedisList(value)
+    if isinstance(value, dict) and any(isinstance(entry, dict) for entry in value.values()):
+        return thaw(TREE, value)
+    return value

@@ -1,0 +1,465 @@
+"""Applies the log: every committed record comes here once, in order, and changes the data.
+
+It decides which entries take effect (`sessions`), at which time and with which dice handlers
+run, and who gets which answer. It refuses to know where records come from. The same bytes give
+the same data on every node: nothing here reads a clock or anything else of this process, except
+to answer the clients that wait at this node.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import time
+from collections.abc import Callable, Iterator
+from typing import Any, Final
+
+from pyraft_fast import _entry
+from pyraft_fast._ahead import AT_ONCE_MAX, warm_entry
+from pyraft_fast._digest import Noted
+from pyraft_fast._entry import KIND_COMMANDS, Commands, Header, header
+from pyraft_fast._system import monotonic_ns, tick_ns
+from pyraft_fast.errors import InvariantError, RaftException, check
+from pyraft_fast.serving.divergence.running_digest import OFF, Track
+from pyraft_fast.serving.host import Host
+from pyraft_fast.serving.replica.batches import Ops
+from pyraft_fast.serving.replica.members import NOBODY, read_members
+from pyraft_fast.serving.replica.origin import Origin
+from pyraft_fast.serving.replica.propose import Proposer
+from pyraft_fast.serving.replica.reads import ReadGate
+from pyraft_fast.serving.replica.row import Row
+from pyraft_fast.serving.replica.rows import Rows
+from pyraft_fast.serving.replica.sessions import FRESH, GAP, Sessions
+from pyraft_fast.serving.replica.timing import Stopwatch, Tally
+from pyraft_fast.serving.upgrades.standstill import UNSTATED, Unable, check_known
+from pyraft_fast.storage.snapshot import Item, Meta, items_in_steps, read_meta
+from pyraft_fast.worker.data.agreement import Meaning, read_agreement
+from pyraft_fast.worker.data.codes import DATABASE, PLAIN, SCRIPT, thaw_in_steps
+from pyraft_fast.worker.data.dice import Dice
+from pyraft_fast.worker.data.store import Store
+
+logger = logging.getLogger(__name__)
+
+POSITION_BITS: Final = 20  # of a dice seed: the command's place in its entry
+RIDING: Final = 1 << 19  # in the place of a read that rides in a batch: no command's place
+RUN_SECONDS: Final = 0.0001  # of applying what nobody waits for, before others may run
+ITEMS_PER_SLICE: Final = 512  # of a snapshot, between looks at the clock
+FOUNDING_INDEX_MAX: Final = 2  # of the first membership; 2 behind a snapshot to start from
+LENGTH_PER_SLICE: Final = 64 * 1024  # of their values, in characters or elements
+
+
+class NodeFailure(RaftException):
+    """This node cannot apply the log and must stop; the others may be well."""
+
+
+class Applier:
+    """The state machine's driver. Loop thread only."""
+
+    def __init__(
+        self,
+        host: Host,
+        rows: Rows,
+        proposer: Proposer,
+        gate: ReadGate,
+        dirty: list[Origin],
+        membership_changed: Callable[[], None],
+        track: Track | None = None,
+        foreign: dict[str, Meaning] | None = None,
+        has_new_others: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self._host = host
+        self._rows = rows
+        self._stopwatch: Stopwatch = rows.stopwatch
+        self._proposer = proposer
+        self._gate = gate
+        self._dirty = dirty
+        self._membership_changed = membership_changed
+        self._track = Track(OFF, host.store) if track is None else track
+        self._noting = False  # the entry being applied is digested
+        self._foreign = {} if foreign is None else foreign  # what only other nodes can run
+        self._has_new_others = has_new_others  # whether others could give their data
+        self.founded_ms = 0  # when the cluster was, if this node has seen that entry
+        self.sessions = Sessions()
+        self.incarnation = 0
+        self.index = host.store.version = 0  # of the last applied entry; the store counts them, too
+        self.term = 0  # of that entry
+        self.time_ms = 0  # the cluster's clock at it
+        self.position = 0  # of a command in its entry
+        self.applying = False  # handlers run
+        self.ops: Ops | None = None  # who waits here for the entry that is applied
+        self.membership = b""
+        self.members = NOBODY
+        self.commands = 0  # applied since the last snapshot
+        self.log_bytes = 0  # of their entries
+        self.commands_total = 0
+        self.snapshot_wanted: tuple[str, int, int] | None = None
+        self._dice = Dice(0)
+        self._dice_seed = 0
+        self._runs_until = 0.0
+
+    def give_way(self) -> None:
+        """Between two records: let others have the processor if nobody here waits for anything.
+
+        Neither for what follows nor for an answer that is made and leaves at the end of the turn.
+
+        A follower takes what was committed in portions of milliseconds. Where processors are few
+        its own consensus would stand behind each, and with it whoever waits for the entries that it
+        is to write. Who takes long to give the processor back has it for no longer than this: a
+        follower must not fall behind. With digests of every entry others' clients wait, too.
+        """
+        began = now = time.monotonic()
+        if began >= self._runs_until:
+            waited_for = self._dirty or not (self._proposer.idle and self._gate.idle)
+            if not waited_for and self._track.every != 1:
+                os.sched_yield()
+                now = time.monotonic()
+            self._runs_until = now + max(RUN_SECONDS, now - began)
+
+    @property
+    def dice(self) -> Dice:
+        """Random numbers that are the same on every node for the command being applied."""
+        seed = (self.index << POSITION_BITS) | self.position
+        if seed != self._dice_seed:
+            self._dice_seed = seed
+            self._dice.seed(seed)
+        return self._dice
+
+    def record(self, record: Any) -> None:
+        """Take one record of the ring.
+
+        Raises NodeFailure when the log asks for what this node cannot do. A SNAPSHOT record
+        only sets `snapshot_wanted`; the caller drives `load` before the next record.
+        """
+        head = header(record)
+        if head.kind != KIND_COMMANDS:
+            self._other(head, record)
+        elif head.index > self.index:
+            self._take(head, record)
+
+    def _take(self, head: Header, record: Any) -> None:
+        """An entry of commands."""
+        self._check_next(head)
+        if self._foreign:
+            check_known(head.index, record, self._foreign)
+        verdict = self.sessions.judge(head.origin, head.start, head.batch)
+        if verdict != FRESH:
+            self._skip(head, verdict)
+            return
+        ops = self.ops = self._own(head) if head.origin == self.incarnation else None
+        self.index = head.index  # dice are seeded from it
+        self._begin_digest(self.index)
+        self.applying = True
+        self._stopwatch.start()
+        host = self._host
+        try:
+            with host.data_lock:
+                host.store.begin(head.time_ms)
+                known = self._rows.noted if self._noting else self._rows.logged
+                self._execute(Commands(record) if head.count else None, ops, known)
+        finally:
+            self.applying = False
+        self.commands += head.count
+        self.commands_total += head.count
+        self.log_bytes += head.length
+        self._moved(head)
+
+    def _check_next(self, head: Header) -> None:
+        if head.index != self.index + 1:
+            check(False, "no gap in the log", self.index, head.index)
+
+    def _advance(self, head: Header) -> None:
+        """Move to the next entry and its time."""
+        self._check_next(head)
+        self._begin_digest(head.index)
+        with self._host.data_lock:
+            self._host.store.begin(head.time_ms)
+        self._moved(head)
+
+    def _begin_digest(self, index: int) -> None:
+        """An entry is about to apply: digest it if its turn has come."""
+        every = self._track.every
+        self._noting = every != 0 and index % every == 0
+        if self._noting:
+            self._track.begin()
+
+    def _moved(self, head: Header) -> None:
+        self.index = head.index
+        self.term = head.term
+        self.time_ms = head.time_ms
+        if self._noting:
+            self._noting = False
+            self._track.end(self.index)
+        self._track.index = self.index
+        gate = self._gate
+        if head.time_ms > gate.clock_ms:
+            gate.clock_ms = head.time_ms
+        if gate.behind:
+            gate.applied(self.index)
+
+    def _execute(self, source: Commands | None, ops: Ops | None, known: dict[str, Any]) -> None:
+        """Execute what an entry holds, piece by piece, and answer who waits here for it.
+
+        What one piece leaves behind, as memory and in the caches, is what the next one needs.
+        """
+        done = answered = 0
+        piece: list[tuple[int, list[Any]]] = []
+        while True:
+            if source is not None:
+                piece = source.take(AT_ONCE_MAX)
+                store = self._host.store
+                elsewhere = store.databases.first_keys
+                data = elsewhere.get(piece[0][1][0]) if elsewhere and piece else None
+                warm_entry(store.data if data is None else data, piece)
+            if ops is None:
+                self._apply(piece, done, known)
+            else:
+                answered = self._answer(piece, done, ops, answered, known)
+            done += len(piece)
+            if len(piece) < AT_ONCE_MAX:
+                break
+        if ops is not None and answered < len(ops):
+            check(False, "a command for each op", len(ops), done)
+
+    def _apply(
+        self, commands: list[tuple[int, list[Any]]], done: int, known: dict[str, Any]
+    ) -> None:
+        """Execute commands that nobody waits for here; `done` were before them in their entry."""
+        for offset, words in commands:
+            self.position = done
+            done += 1
+            self._run(self._row_of(known, offset, words), words, None)
+
+    def _answer(
+        self,
+        commands: list[tuple[int, list[Any]]],
+        done: int,
+        ops: Ops,
+        answered: int,
+        known: dict[str, Any],
+    ) -> int:
+        """The same with the reads between them. Returns how many of `ops` are answered."""
+        position, total = 0, len(commands)
+        while answered < len(ops):
+            op = ops[answered]
+            if isinstance(op, Origin):
+                if position == total:
+                    break
+                origin = op
+                offset, words = commands[position]
+                self.position = done + position
+                position += 1
+                row = self._row_of(known, offset, words)
+                value = self._run(row, words, origin)
+            else:
+                origin, row, words = op
+                self.position = (done + position) | RIDING  # only here it runs: dice of its own
+                value = self._ride(row, words, origin)
+            origin.take(value, row)
+            answered += 1
+            if not origin.dirty:
+                origin.dirty = True
+                self._dirty.append(origin)
+        if position != total:
+            check(False, "an op for each command", done + position, done + total)
+        return answered
+
+    def _row_of(self, known: dict[str, Any], offset: int, words: list[Any]) -> Any:
+        """The row of a command, or what notes the changes of one."""
+        row = known.get(words[0]) if offset == 0 else None
+        return self.find_row(offset, words) if row is None else row
+
+    def _ride(self, row: Row, words: list[Any], origin: Origin) -> Any:
+        """Run a read."""
+        stopwatch, tally = self._stopwatch, row.tally
+        began = monotonic_ns() if tally.rest == 0 or stopwatch.is_exact else 0
+        tally.rest -= 1
+        value = row.perform(self._host, words)
+        now = tick_ns()
+        if began or now != stopwatch.since:
+            stopwatch.end(tally, began, now, words, origin)
+        return value
+
+    def _run(self, row: Row | Noted, words: list[Any], origin: Origin | None) -> Any:
+        """Run a handler for the log; the node cannot go on where it could not even do that."""
+        tally: Tally
+        if isinstance(row, Row):
+            plain = row  # of that type where this is compiled, which is quicker
+            tally, function = plain.tally, plain.function
+        else:
+            tally, function = row.tally, row.function
+        stopwatch = self._stopwatch
+        began = monotonic_ns() if tally.rest == 0 or stopwatch.is_exact else 0
+        tally.rest -= 1
+        try:
+            value = function(self._host, words)
+        except RaftException as error:
+            tally.fail(error)
+            value = error
+        except MemoryError as error:  # other data here than elsewhere
+            raise NodeFailure(f"out of memory in handler {row.name!r}") from error
+        except BaseException as error:  # SystemExit too
+            value = row.failure(error)
+        now = tick_ns()
+        if began or now != stopwatch.since:
+            stopwatch.end(tally, began, now, words, origin)
+        return value
+
+    def _other(self, head: Header, record: Any) -> None:
+        """A record of the ring that holds no commands."""
+        kind = head.kind
+        if kind == _entry.KIND_READ:
+            self._gate.came_back(head.batch, head.index, head.time_ms, self.index)
+        elif kind == _entry.KIND_READ_FAILED:
+            self._gate.failed(head.batch)
+        elif kind == _entry.KIND_NOOP:
+            if head.index > self.index:
+                self._advance(head)
+        elif kind == _entry.KIND_CONFIG:
+            if head.index > self.index:
+                self._advance(head)
+                if head.index <= FOUNDING_INDEX_MAX:
+                    self.founded_ms = head.time_ms
+                self._config(bytes(memoryview(record)[_entry.HEADER_SIZE : head.length]))
+        elif kind == _entry.KIND_SNAPSHOT:
+            payload = memoryview(record)[_entry.HEADER_SIZE : head.length]
+            path, index, term = _entry.unpackb(payload)
+            if index > self.index:
+                self.snapshot_wanted = (path, index, term)
+        else:
+            raise InvariantError(f"a record of kind {kind} in the ring")
+
+    def _own(self, head: Header) -> Ops | None:
+        """Who waits here for an entry of this node that takes effect."""
+        own = head.start == self._proposer.start
+        return self._proposer.applied(head.batch) if own else None
+
+    def _skip(self, head: Header, verdict: int) -> None:
+        """An entry of commands that takes no effect."""
+        self._advance(head)
+        own = head.origin == self.incarnation and head.start == self._proposer.start
+        if own and verdict == GAP:
+            self._proposer.gap_seen(self.sessions.last(head.origin, head.start))
+
+    def find_row(self, offset: int, words: Any) -> Row | Noted:
+        """The handler for a command of the log; a node without it cannot keep up."""
+        version = self._rows.version
+        row: Row | None = self._rows.find_logged(offset, words[0])
+        if row is None and self._has_new_others():  # at level 1: nobody could know before
+            raise Unable(self.index, str(words[0]).lower(), UNSTATED, is_begun=True)
+        if row is None:
+            where = f" of the worker at offset {offset}" if offset else ""
+            raise NodeFailure(
+                f"no handler {str(words[0]).lower()!r}{where} for entry {self.index} of the log: "
+                "every node must have the same handlers; add it and start this node again"
+            )
+        if not self._noting:
+            return row
+        noted: Noted = self._track.noted(row)
+        if not offset:
+            self._rows.note(words[0], noted, version)
+        return noted
+
+    def _config(self, payload: bytes) -> None:
+        self._take_membership(payload)
+        self.sessions.keep(member.incarnation for member in self.members.members)
+        for store in self._host.store.databases.all():
+            store.watches.keep(member.incarnation for member in self.members.members)
+        self._membership_changed()
+
+    def _take_membership(self, payload: bytes) -> None:
+        self.membership = payload
+        self.members = read_members(payload)
+        self.sessions.bar(self.members.removed)
+
+    # Snapshots
+
+    def load(self, path: str) -> Iterator[None]:
+        """Replace all data by a snapshot's, a slice per step, so that the loop stays alive.
+
+        Raises StorageError for a file that cannot be read; the data is then useless.
+        """
+        store, lock = self._host.store, self._host.data_lock
+        meta = read_meta(path)
+        with lock:
+            store.clear()
+            store.begin(meta.time_ms)
+        slice_: list[Item] = []
+        length = 0
+        for item in items_in_steps(path, PLAIN):
+            if item is None:
+                yield
+                continue
+            if isinstance(item, dict):
+                self._load_slice(store, slice_)  # it comes first: keys have an order
+                with lock:
+                    store.data.update(item)
+                yield
+                continue
+            if item.code == DATABASE:
+                self._load_slice(store, slice_)
+                store = self._host.store.databases.load(item.key, item.value)
+                continue
+            is_long = isinstance(item.value, (str, list, dict)) and item.code != SCRIPT
+            size = len(item.value) if is_long else 0
+            length += size
+            if size < LENGTH_PER_SLICE:
+                slice_.append(item)
+            if len(slice_) == ITEMS_PER_SLICE or length >= LENGTH_PER_SLICE:
+                length = 0
+                self._load_slice(store, slice_)
+                yield
+            if size >= LENGTH_PER_SLICE:
+                thawed = yield from thaw_in_steps(item.code, item.value)
+                with lock:
+                    store.load_thawed(item.key, thawed, item.deadline_ms)
+                item = thawed = None
+        self._load_slice(store, slice_)
+        self._take_over(meta)
+
+    def _load_slice(self, store: Store, items: list[Item]) -> None:
+        """Take items of a snapshot that are not long; none are left in the list."""
+        with self._host.data_lock:
+            for key, code, value, deadline_ms in items:
+                store.load_item(key, code, value, deadline_ms)
+        items.clear()
+
+    def _take_over(self, meta: Meta) -> None:
+        if meta.agreement:
+            self._host.store.agree(read_agreement(meta.agreement))
+        self.index = self._host.store.version = meta.index
+        self.term = meta.term
+        self.time_ms = meta.time_ms
+        self.position = 0
+        self.commands = self.log_bytes = 0
+        self.sessions.replace(meta.sessions)
+        self._track.replace(meta.index, meta.digests)
+        self._take_membership(meta.membership)
+        start = self._proposer.start
+        self._proposer.covered(self.sessions.last(self.incarnation, start) if start else 0)
+        self._gate.clock_ms = max(self._gate.clock_ms, meta.time_ms)
+        self._gate.applied(meta.index)
+        self._membership_changed()
+
+    def behind(self, snapshot_index: int) -> tuple[int, int, int]:
+        """Commands, bytes and entries of the log behind the newest snapshot."""
+        return self.commands, self.log_bytes, self.index - snapshot_index
+
+    def discount(self, commands: int, log_bytes: int) -> None:
+        """So much of that is in a snapshot now."""
+        self.commands = max(0, self.commands - commands)
+        self.log_bytes = max(0, self.log_bytes - log_bytes)
+
+    def meta(self, cluster: int) -> Meta:
+        """The head of a snapshot of the data as it is now."""
+        store = self._host.store
+        return Meta(
+            cluster=self.members.cluster or cluster,
+            index=self.index,
+            term=self.term,
+            time_ms=self.time_ms,
+            membership=self.membership,
+            sessions=self.sessions.copy(),
+            keys=store.databases.count_keys(),
+            digests=self._track.saved(),
+            agreement=b"" if store.level == 1 else store.agreement.encode(),
+        )

@@ -1,0 +1,40 @@
+cimport cython
+
+from pyraft_fast._ahead cimport warm_reads
+from pyraft_fast._system cimport monotonic_ns, tick_ns
+from pyraft_fast.serving.replica.bounds cimport Bounds
+from pyraft_fast.serving.replica.origin cimport Origin
+from pyraft_fast.serving.replica.propose cimport Proposer
+from pyraft_fast.serving.replica.rounds cimport ReadGroup, Rounds
+from pyraft_fast.serving.replica.row cimport Row
+from pyraft_fast.serving.replica.timing cimport Stopwatch, Tally
+
+cdef Bounds bounds
+
+
+cdef class Execution:
+    cdef public object host
+    cdef public Proposer proposer
+    cdef public object gate
+    cdef public Stopwatch stopwatch
+    cdef public bint loading
+    cdef public object closed
+    cdef public list postponed
+    cdef public bint reading
+
+    cpdef read(self, Origin origin, Row row, words)
+    cdef ReadGroup join(self, Origin origin, Row row, words, ReadGroup group)
+    @cython.locals(rounds=Rounds)
+    cdef ReadGroup _group_of(self, level, Origin origin)
+    cdef ReadGroup run_joined(self, Origin origin, ReadGroup group)
+    @cython.locals(
+        group=ReadGroup, row=Row, warm=Py_ssize_t, stopwatch=Stopwatch, tally=Tally,
+        is_timed=cython.bint, began=cython.longlong, now=cython.longlong
+    )
+    cpdef run_reads(self, Origin origin)
+    cdef bint is_idle(self, Origin origin, Row row, words) except -1
+    cdef ReadGroup join_idle(self, Origin origin, Row row, words, ReadGroup group)
+    cpdef bint write_idle(self, Origin origin, Row row, words) except -1
+    cdef bint _take_idle(self, Origin origin, ReadGroup group, Row row, words) except -1
+    cpdef look_once(self, Row row, words)
+    cdef _look(self, Row row, words)

@@ -1,0 +1,26 @@
+cimport cython
+
+from pyraft_fast.serving.replica.origin cimport Origin
+
+
+cdef class ReadGroup:
+    cdef public str level
+    cdef public object context
+    cdef public Py_ssize_t count
+    cdef public object asked_ns
+    cdef public object clock_ms
+    cdef public double deadline
+    cdef public list origins
+    cdef public bint confirmed
+    cdef public object error
+
+    @cython.locals(origin=Origin)
+    cpdef confirm(self, list dirty)
+
+
+cdef class Rounds:
+    cdef public object wanted
+    cdef public ReadGroup open
+    cdef public object _begin
+
+    cpdef ReadGroup join(self, Origin origin)

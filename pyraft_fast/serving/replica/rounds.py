@@ -1,0 +1,67 @@
+"""Groups of reads: what waits together for a round, and is answered after it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from pyraft_fast.errors import RaftException
+from pyraft_fast.read_level import ReadLevel
+from pyraft_fast.serving.replica.origin import Origin
+
+NEVER_NS: Final = -(1 << 62)  # before every age
+
+
+class ReadGroup:
+    """Reads that share a round. They may run once it is `confirmed`, or get `error` for an answer.
+
+    There are `count` of them, and `level` is the name of the level that they are answered at.
+    `asked_ns` is the steady clock before the round was asked for, `clock_ms` the cluster's clock
+    that came back.
+    """
+
+    def __init__(self, level: str, confirmed: bool = False) -> None:
+        self.level = level
+        self.context = 0
+        self.count = 0
+        self.asked_ns = NEVER_NS
+        self.clock_ms = 0
+        self.deadline = 0.0
+        self.origins: list[Origin] = []
+        self.confirmed = confirmed
+        self.error: RaftException | None = None
+
+    def confirm(self, dirty: list[Origin]) -> None:
+        """Let its reads run, each at its place: their origins become dirty."""
+        self.confirmed = True
+        for origin in self.origins:
+            if origin.reads and not origin.dirty:
+                origin.dirty = True
+                dirty.append(origin)
+        self.origins.clear()
+
+
+class Rounds:
+    """Linearizable and lease reads: those of a turn are in the group `open`, and share a round."""
+
+    def __init__(self, name: str, begin: Callable[[ReadGroup], None]) -> None:
+        self.wanted = ReadLevel(name)
+        self.open = ReadGroup(name)
+        self._begin = begin  # called when the open group gets its first read
+
+    def join(self, origin: Origin) -> ReadGroup:
+        """The open group."""
+        group = self.open
+        origins = group.origins
+        if not origins:
+            self._begin(group)
+            origins.append(origin)
+        elif origins[-1] is not origin:
+            origins.append(origin)
+        group.count += 1
+        return group
+
+    def take(self) -> ReadGroup:
+        """Put a new group in the place of the open one; returns the old one."""
+        group, self.open = self.open, ReadGroup(self.wanted.name)
+        return group

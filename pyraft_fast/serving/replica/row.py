@@ -1,0 +1,86 @@
+"""One command as the serving loop knows it: how many words, which way it takes, what runs."""
+
+from __future__ import annotations
+
+import logging
+import sys
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast._digest import Noted
+from pyraft_fast.errors import HandlerError, RaftException
+from pyraft_fast.limits import DATABASES_MAX
+from pyraft_fast.serving.replica.timing import Tally
+
+logger = logging.getLogger(__name__)
+
+UNLIMITED: Final = sys.maxsize
+NOWHERE: Final = -DATABASES_MAX  # the offset of who works in no database
+
+
+class Row:
+    """One command: `least` and `most` count words, the name included.
+
+    At most one of `write`, `read`, `connection` is set; a row with none runs on this node at
+    once. `at_once` marks connection commands that need not wait for the commands before them.
+
+    `offset` is the worker's that it is called at, in the log, too; a negative one is of a database
+    (`worker.data.databases`).
+
+    Of a write: `idle` is a read that gives its answer where it changes nothing (see `execution`),
+    and `weigh` says about how much it answers, from `weigh_least` words on. `grows` says whether it
+    may take more memory, by its words; None where it never does.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        function: Callable[..., Any],
+        least: int,
+        most: int,
+        failures: dict[str, int],
+    ) -> None:
+        self.name = name
+        self.function = function
+        self.least = least
+        self.most = most
+        self.failures = failures
+        self.tally = Tally()  # of its name, where `Rows` made it
+        self.offset = 0
+        self.write = self.read = self.connection = self.at_once = False
+        self.idle: Callable[[Any, Any], Any] | None = None
+        self.idle_score = self.idle_rest = 0
+        self.weigh: Callable[[Any, Any], int] | None = None
+        self.weigh_least = 0
+        self.grows: Callable[[Any, Any], bool] | None = None
+        self.noted: Noted | None = None  # what runs in its place where the guard looks
+        self.whole = self  # the command itself, where this row lets its caller wait for it
+        self.waits_if: Callable[[Any], bool] | None = None  # which words need it, if not all do
+        self.refuses = False  # it answers one call with an error, and is looked for anew next time
+
+    def perform(self, subject: Any, words: Any) -> Any:
+        """Run the handler; its exceptions become error values."""
+        try:
+            value = self.function(subject, words)
+            if value is None:
+                self.tally.missed += 1
+            return value
+        except RaftException as error:
+            self.tally.fail(error)
+            return error
+        except BaseException as error:  # sys.exit() in a handler must not end the loop
+            return self.failure(error)
+
+    def failure(self, error: BaseException) -> HandlerError:
+        """The error value for an exception of the handler; the first is logged in full."""
+        failures = self.failures
+        failures[self.name] = failures.get(self.name, 0) + 1
+        if failures[self.name] == 1:
+            logger.warning("handler %r failed", self.name, exc_info=error)
+        try:
+            text = str(error)
+        except Exception:  # of the user's own class
+            text = "(no text)"
+        told = HandlerError(f"handler {self.name!r} failed: {type(error).__name__}: {text}")
+        self.tally.fail(told)
+        return told

@@ -1,0 +1,356 @@
+"""The handler tables as the serving loop uses them: one dictionary look-up per command.
+
+A row is what is left of a table entry once its letters are read. Rows are found under the name
+as typed, so a client that always writes `SET` costs no `lower()`; what is remembered is thrown
+away when a worker says that its tables changed, or when too many spellings appear.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from pyraft_fast._digest import Noted, Reading
+from pyraft_fast.errors import CommandError, RaftException, TryAgain
+from pyraft_fast.serving.host import Host
+from pyraft_fast.serving.replica.carrying import carrying
+from pyraft_fast.serving.replica.row import NOWHERE, UNLIMITED, Row
+from pyraft_fast.serving.replica.timing import Stopwatch, Tally
+from pyraft_fast.serving.upgrades.versions import Versions
+from pyraft_fast.worker import table
+from pyraft_fast.worker.commands.once import do_once
+from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
+from pyraft_fast.worker.data.databases import LEVEL, database_at, name_in, within
+from pyraft_fast.worker.data.keeping import writing
+from pyraft_fast.worker.growth import may_grow
+from pyraft_fast.worker.idle import idle_answer_of
+from pyraft_fast.worker.marks import marks_of
+from pyraft_fast.worker.records import ANY, Commands
+from pyraft_fast.worker.waiting import waits
+from pyraft_fast.worker.weights import weigher_of
+from pyraft_fast.worker.words import int32
+
+SPELLINGS_MAX: Final = 4096
+# These commands came late: a handler of a program by that name goes before them.
+GIVING_WAY: Final = frozenset({"latency", "monitor", "slowlog"})
+OURS: Final = "pyraft_fast."  # modules whose reads need no watching
+RowT = TypeVar("RowT")
+NameT = TypeVar("NameT")
+
+
+def connection_rows(commands: Commands, failures: dict[str, int]) -> dict[str, Row]:
+    """The rows of the commands that concern the connection alone."""
+    rows = {}
+    for name, command in commands.items():
+        most = command.most + 1 if command.most != ANY else UNLIMITED
+        row = Row(name, command.function, command.least + 1, most, failures)
+        row.connection = True
+        row.at_once = command.at_once
+        rows[name] = row
+    return rows
+
+
+class Rows:
+    """Rows by worker offset and name, as far as they were looked up.
+
+    `known` is the network's way in, where connection commands come first. `logged` is offset 0 for
+    the log: what a name means there is the same on all nodes, whatever their tables say (see
+    `versions`).
+
+    Negative offsets are those of databases (`worker.data.databases`). There our own commands have
+    rows that work on other keys, and all others have those of offset 0.
+    """
+
+    __slots__ = (
+        "_connection", "_host", "_inside", "_known", "_logged_inside", "_versions", "_watched",
+        "failures", "known", "logged", "noted", "stopwatch", "tallies", "unknown", "version",
+        "waits",
+    )  # fmt: skip
+
+    def __init__(self, host: Host, versions: Versions, about_connections: Commands) -> None:
+        self._host = host
+        self._versions = versions
+        self.waits: Any = None  # where callers wait; see `waiting`
+        self.failures: dict[str, int] = {}  # exceptions by handler
+        self.stopwatch = Stopwatch()
+        self.tallies: dict[str, Tally] = {}  # by handler; they outlive its rows
+        self.unknown = Tally()  # of commands that there are not
+        self._connection = connection_rows(about_connections, self.failures)
+        for row in self._connection.values():
+            self._count(row, row.name)
+        self.known: dict[str, Row] = {}
+        self.logged: dict[str, Row] = {}
+        self.noted: dict[str, Noted] = {}  # what stands for these in entries that are digested
+        self._known: dict[int, dict[str, Row]] = {}
+        self._inside: dict[int, dict[str, Row]] = {}  # as `known`, of other databases
+        self._logged_inside: dict[tuple[int, str], Row] = {}
+        self._watched: dict[int, Any] = {}
+        self.version = 0  # grows with every change of a table
+        host.store.agreed = self.agreed
+        host.store.changes.on_switch = self._changed
+        for offset in host.worker_map:
+            self._watch(offset)
+
+    def select(self, word: str) -> int:
+        """The offset of the database that a word names; raises RaftException where it has none."""
+        databases, number = self._host.store.databases, int32(word)
+        if 0 < number < max(databases.count, self._versions.databases):  # it is soon that of all
+            error = self._versions.need(LEVEL, f"select {number}")
+            if error is not None:
+                raise error
+        return -databases.find(word)
+
+    def known_at(self, offset: int) -> dict[str, Row]:
+        """`known` for who works in the database of this offset: the same object for ever."""
+        return self._inside.setdefault(offset, {}) if offset else self.known
+
+    def find(self, name: str, offset: int = 0) -> Row | None:
+        """The row for a name in any case; None when no table has it."""
+        version = self.version
+        low = name.lower()
+        row = self._connection.get(low)
+        if row is None or (low in GIVING_WAY and self._entry(0, low) is not None):
+            row = self.find_at(offset, name)
+        if row is not None and not row.refuses:
+            remember(self.known_at(offset), name, row)
+        if version != self.version:
+            self._changed()
+        return row
+
+    def reset_stats(self) -> None:
+        """Count calls from zero again."""
+        for tally in (*self.tallies.values(), self.unknown):
+            tally.reset()
+
+    def hidden(self) -> list[str]:
+        """Names of a program's handlers that no client reaches: connections have these commands."""
+        entries = (
+            (name, self._entry(0, name)) for name in sorted(self._connection.keys() - GIVING_WAY)
+        )
+        return [name for name, one in entries if one is not None and not is_ours(one.function)]
+
+    def find_at(self, offset: int, name: Any) -> Row | None:
+        """The row for a command that is called now at one worker, by a client or in-process."""
+        if not isinstance(name, str):
+            return None
+        known = self._known.get(offset)
+        row = known.get(name) if known is not None else None
+        return row or self._resolve(offset, name)
+
+    def _resolve(self, offset: int, name: str) -> Row | None:
+        if offset < 0:
+            return self._resolve_inside(offset, name)
+        version = self.version
+        entry = self._entry(offset, name)
+        if entry is None:
+            error = self._versions.elsewhere(offset, name)
+            return None if error is None else self._refusing(name, error)
+        function = entry.function
+        if entry.logged:
+            chosen = self._versions.dispatch(offset, entry.name, function)
+            if isinstance(chosen, RaftException):
+                return self._refusing(entry.name, chosen)
+            function = chosen
+        row = self._row(entry, function)
+        row.offset = offset
+        if waits(function):
+            row = self._waiting(row, marks_of(function).waits_if)
+        elif function is do_once:
+            row = carrying(self, row)
+        remember(self._known.setdefault(offset, {}), name, row)
+        if version != self.version:  # a table changed in another thread meanwhile
+            self._changed()
+        return row
+
+    def _resolve_inside(self, offset: int, name: str) -> Row | None:
+        version = self.version
+        row = self.find_at(0, name)
+        if row is None or row.refuses or not (row.read or row.write or row.whole is not row):
+            return row  # the command of a node, not of its data
+        if offset == NOWHERE:
+            return self._refusing(name, nowhere())
+        entry = self._entry(0, name)
+        if entry is not None and is_ours(entry.function):
+            whole, number = row.whole, database_at(offset)
+            inner = Row(row.name, within(whole.function, number), row.least, row.most, row.failures)
+            inner.read, inner.write, inner.offset = whole.read, whole.write, offset
+            inner.idle = None if whole.idle is None else within(whole.idle, number)
+            inner.weigh = None if whole.weigh is None else within(whole.weigh, number)
+            inner.weigh_least = whole.weigh_least
+            inner.tally = whole.tally
+            inner.grows = whole.grows
+            if entry.function is do_once:
+                row = carrying(self, inner)
+            else:
+                row = inner if row.whole is row else self._waiting(inner, row.waits_if)
+        remember(self._known.setdefault(offset, {}), name, row)
+        if version != self.version:
+            self._changed()
+        return row
+
+    def find_logged(self, offset: int, name: Any) -> Row | None:
+        """The row for a command of the log; None where this node has none."""
+        if not isinstance(name, str):
+            return None
+        if offset < 0:
+            return self._logged_inside.get((offset, name)) or self._find_inside(offset, name)
+        version = self.version
+        entry = self._entry(offset, name)
+        own = None if entry is None else entry.function
+        function = self._versions.logged(offset, name, own)
+        if function is None:
+            return None
+        function = self._writing(function)
+        if offset != SYSTEM_OFFSET:  # its EXEC has commands, which are observed
+            function = self._host.store.changes.observed(name.lower(), function)
+        row = Row(name.lower(), function, 1, UNLIMITED, self.failures)
+        row.write = True
+        self._count(row, row.name)
+        if not offset:
+            remember(self.logged, name, row)
+        if version != self.version:
+            self._changed()
+        return row
+
+    def _find_inside(self, offset: int, name: str) -> Row | None:
+        version = self.version
+        entry, number = self._entry(0, name), database_at(offset)
+        function = self._versions.logged(0, name, None if entry is None else entry.function)
+        if function is None:
+            return None
+        if self._host.store.level < LEVEL:
+            return self._refusing(name, too_early())
+        if is_ours(function):
+            function = within(self._host.store.changes.observed(name.lower(), function), number)
+        row = Row(name_in(name.lower(), number), function, 1, UNLIMITED, self.failures)
+        row.write, row.offset = True, offset
+        self._count(row, name.lower())
+        remember(self._logged_inside, (offset, name), row)
+        if version != self.version:
+            self._changed()
+        return row
+
+    def _entry(self, offset: int, name: str) -> table.Row | None:
+        """What the table of a worker says."""
+        worker = self._watch(offset)
+        found: table.Row | None = None if worker is None else worker.table.resolve(name)
+        return found
+
+    def _watch(self, offset: int) -> Any:
+        """The worker there, whose changes are heard of from now on."""
+        worker: Any = self._host.worker_map.get(offset)
+        if worker is not None and self._watched.get(offset) is not worker:
+            self._watched[offset] = worker
+            worker.watch(self._changed)
+            worker.watch(self._versions.changed)
+            self._versions.changed()
+        return worker
+
+    def used_anew(self) -> None:
+        """A snapshot begins: note which versions the log has behind it."""
+        self._versions.used.clear()
+        self.logged.clear()
+        self._logged_inside.clear()
+        self.noted.clear()
+
+    def _row(self, entry: table.Row, function: Callable[..., Any]) -> Row:
+        most = entry.max + 1 if entry.max > 0 else UNLIMITED
+        row = Row(entry.name, function, entry.min + 1, most, self.failures)
+        self._count(row, entry.name)
+        row.write = entry.logged
+        if row.write:
+            row.function = self._writing(function)
+            idle = idle_answer_of(function)
+            row.idle = None if idle is None else self._reading(idle)
+            row.weigh, row.weigh_least = weigher_of(function)
+            if marks_of(function).grows is not False:
+                row.grows = partial(may_grow, function)
+        row.read = not entry.logged and not entry.local
+        if row.read:
+            function = self._reading(function)
+            row.function = self._host.store.changes.observed_read(entry.name, function)
+        return row
+
+    def _waiting(self, whole: Row, waits_if: Callable[[Any], bool] | None) -> Row:
+        """A row that runs `whole` until it finds something; its connection is blocked meanwhile."""
+        row = Row(whole.name, whole.function, whole.least, whole.most, self.failures)
+        row.whole, row.tally = whole, whole.tally
+        row.offset, row.waits_if = whole.offset, waits_if
+        row.function = lambda node, words: self.waits.begin(whole, words, whole.offset)
+        return row
+
+    def _count(self, row: Row, name: str) -> None:
+        """Let all rows of a handler count together."""
+        row.tally = self.tallies.setdefault(name, row.tally)
+
+    def _refusing(self, name: str, error: RaftException) -> Row:
+        """A row that answers with `error`, at once and on this node alone."""
+
+        def function(node: Any, words: Any) -> None:
+            raise error
+
+        row = Row(name.lower(), function, 1, UNLIMITED, self.failures)
+        row.refuses = True
+        return row
+
+    def _reading(self, function: Callable[..., Any]) -> Callable[..., Any]:
+        """What runs in place of a read: ours change nothing, and tests hold them to that."""
+        if is_ours(function):
+            return function
+        store = self._host.store
+        return Reading(function, store.notes, store.data)
+
+    def _writing(self, function: Callable[..., Any]) -> Callable[..., Any]:
+        """What runs in place of a write: ours and those of machines store what can be stored."""
+        applied = marks_of(function).applied
+        if applied is not None and self._host.store.level >= LEVEL:
+            return applied
+        return function if is_ours(function) else writing(function, self._host.store)
+
+    def note(self, name: str, noted: Noted, version: int) -> None:
+        """Keep what stands for a row of the log at offset 0; `version` is from before that."""
+        remember(self.noted, name, noted)
+        if version != self.version:  # as above
+            self.noted.clear()
+
+    def agreed(self) -> None:
+        """Of Store: from here on commands may mean something else."""
+        self._changed()
+        self._versions.agreed()
+
+    def _changed(self) -> None:
+        self.version += 1
+        for known in self._known.values():  # first: the others are filled from these
+            known.clear()
+        self.known.clear()
+        for known in self._inside.values():
+            known.clear()
+        self.logged.clear()
+        self._logged_inside.clear()
+        self.noted.clear()
+
+
+def is_ours(function: Callable[..., Any]) -> bool:
+    """Whether a handler is of this package, and not of a program."""
+    return str(getattr(function, "__module__", "")).startswith(OURS)
+
+
+def nowhere() -> CommandError:
+    """The error for commands behind a SELECT that was refused."""
+    return CommandError(
+        "the last SELECT was refused, so this was not executed: it may not be meant for database "
+        "0; SELECT one first"
+    )
+
+
+def too_early() -> TryAgain:
+    """The error for a command that some nodes may not understand."""
+    return TryAgain("other databases came into the log before all nodes knew them; try again")
+
+
+def remember(known: dict[NameT, RowT], name: NameT, row: RowT) -> None:
+    """Keep a row under the name as typed; too many spellings begin anew."""
+    if len(known) >= SPELLINGS_MAX:
+        known.clear()
+    known[name] = row

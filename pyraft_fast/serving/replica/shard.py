@@ -1,0 +1,647 @@
+"""One shard as this node has it: the link to consensus, the log as it is applied, and the data.
+
+It decides what a turn does: take records from the ring for a bounded time, apply them, let the
+answers out; and what happens when consensus says something or is gone. A consensus process that
+dies is started again at once; the data stays. It knows nothing of sockets: whom it serves is its
+`Front`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections import deque
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any, Final
+
+from pyraft_fast import _entry
+from pyraft_fast.errors import ClusterDown, RaftException, TryAgain, Uncertain
+from pyraft_fast.future import Future
+from pyraft_fast.limits import MIB
+from pyraft_fast.link.pipe import Ready, RoleFact
+from pyraft_fast.serving.callbacks import Callbacks
+from pyraft_fast.serving.divergence.guard import Guard, Means
+from pyraft_fast.serving.host import Host, say
+from pyraft_fast.serving.replica import clocks
+from pyraft_fast.serving.replica.apply import Applier, NodeFailure
+from pyraft_fast.serving.replica.consensus_link import Consensus, Events, Request
+from pyraft_fast.serving.replica.evicting import Evicting
+from pyraft_fast.serving.replica.expiry import Expiry
+from pyraft_fast.serving.replica.front import Callers, Front
+from pyraft_fast.serving.replica.memory import Means as MemoryMeans
+from pyraft_fast.serving.replica.memory import Memory
+from pyraft_fast.serving.replica.origin import Origin
+from pyraft_fast.serving.replica.propose import SWEEP_SECONDS, Proposer
+from pyraft_fast.serving.replica.reads import ReadGate
+from pyraft_fast.serving.replica.requests import Requests
+from pyraft_fast.serving.replica.restarts import Restarts
+from pyraft_fast.serving.replica.roles import NO_ROLE, callbacks_of, line_of, shown
+from pyraft_fast.serving.replica.rows import Rows
+from pyraft_fast.serving.replica.spare_time import SpareTime
+from pyraft_fast.serving.snapshots import saving
+from pyraft_fast.serving.snapshots.saving import Saving
+from pyraft_fast.serving.soon import Soon
+from pyraft_fast.serving.upgrades import standstill
+from pyraft_fast.serving.upgrades.standstill import Unable
+from pyraft_fast.serving.upgrades.versions import Versions
+from pyraft_fast.settings import Settings
+from pyraft_fast.worker.records import Commands
+
+logger = logging.getLogger(__name__)
+
+SLICE_SECONDS: Final = 0.01  # of applying, before sockets are looked at again
+TAKE_BYTES: Final = MIB // 4
+RECENT_MAX: Final = 50
+LOGGED: Final = (_entry.KIND_NOOP, _entry.KIND_COMMANDS, _entry.KIND_CONFIG)
+
+Spawn = Callable[[asyncio.AbstractEventLoop, Events], Consensus]
+
+
+class Shard:
+    """State and events of one. Loop thread only, but for plain reads of facts."""
+
+    front: Front
+    waits: Callers
+
+    def __init__(
+        self,
+        host: Host,
+        settings: Settings,
+        callbacks: Callbacks,
+        loop: asyncio.AbstractEventLoop,
+        spawn: Spawn,
+        about_connections: Commands,
+    ) -> None:
+        self.host = host
+        self.settings = settings
+        self.loop = loop
+        self.callbacks = callbacks
+        self._spawn = spawn
+        self.dirty: list[Origin] = []
+        self._attends = False  # consensus knows that clients wait for what others write
+        self._drain_soon, self._settle_soon = Soon(loop, self.drain), Soon(loop, self.settle)
+        self.versions = Versions(host, loop, self.write_ahead, settings.folder)
+        self.versions.accepts_changes = settings.accept_changes
+        self.versions.databases = settings.databases
+        self.rows = Rows(host, self.versions, about_connections)
+        host.store.changes.choose_events(settings.notify_events)
+        self.proposer = Proposer(loop, self.dirty, lambda: self.front.resume(), self._arm)
+        self.gate = ReadGate(loop, self, self.dirty, settings.reads, self._arm)
+        means = Means(lambda: self.consensus, lambda: self.front.halt(), self.fail, self._arm)
+        self.guard = Guard(host, settings.digests, loop, means, settings.folder)
+        self.applier = Applier(
+            host, self.rows, self.proposer, self.gate, self.dirty, self._membership,
+            self.guard.track, self.versions.foreign, lambda: self.versions.has_new_others,
+        )  # fmt: skip
+        self._join_parts(loop)
+        self.expiry = Expiry(loop, host.store, self.proposer, self.clocks.now_ms)
+        self.memory = Memory(
+            host, loop, settings,
+            Evicting(host.store, self.proposer, self.versions.need, time.time_ns()),
+            MemoryMeans(
+                self._refuse_growth, lambda: self.versions.tell(), lambda: self.versions.fills(),
+                lambda: self.role.leader_nid,
+            ),
+        )  # fmt: skip
+        self.versions.memory = lambda: self.memory.fill
+        self.versions.on_memory = self.memory.look
+        self.saving = Saving(
+            loop, settings, host.store, self.rows, self.applier,
+            saving.Means(
+                lambda: self.applier.meta(self.cluster), lambda: self.is_ending,
+                lambda: self._loading is not None, self._snapshot_taken,
+            ),
+        )  # fmt: skip
+        self.requests = Requests(loop, self._arm)
+        self.restarts = Restarts(loop, self._start_consensus)
+        self.recent: deque[tuple[float, str]] = deque(maxlen=RECENT_MAX)  # (epoch, what happened)
+        self._named: list[str] = []  # members, as they were noted last
+        self.consensus: Consensus | None = None
+        self.role = self._said = NO_ROLE
+        self.cluster = 0
+        self.started_ms = time.time_ns() // 1_000_000
+        self.started = Future(("start",))
+        self._has_caught_up = self._is_catching_up = False
+        self._fatal: tuple[int, str] | None = None
+        self._taken: deque[Any] = deque()
+        self._loading: Iterator[None] | None = None
+        self._after_load: Callable[[], None] | None = None
+        self.is_stopping = False
+        self.writes_last = False  # a snapshot that the stop waits for, however long it takes
+        self._sweeping: asyncio.TimerHandle | None = None
+
+    def _join_parts(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Let the parts know each other, and what they may do."""
+        self.versions.send = self._tell
+        self.versions.on_foreign = self._block
+        ways = standstill.Means(self._go_on, self._fetch, self.fail)
+        self.standstill = standstill.Standstill(self.host, loop, self.versions, ways)
+        timing = clocks.Means(
+            self.ask_status, self._set_clock, self.versions.propose_shift, self.versions.shifts,
+            self._let_in,
+        )  # fmt: skip
+        self.clocks = clocks.Clocks(self.host, loop, timing)
+        self.versions.on_agreement = self.clocks.agreed
+        self.versions.shift_ms = lambda: self.clocks.shift_ms
+
+    # Starting
+
+    def begin(self) -> None:
+        """Start consensus; `open` is called when it is ready and the data is loaded."""
+        with self.host.data_lock:
+            self.host.store.clear()  # the log and its snapshots alone say what the data is
+            self._replaced()
+        self.versions.look()
+        self.spare_time = SpareTime(self.loop, self.host)
+        self._start_consensus()
+
+    def _start_consensus(self) -> None:
+        events = Events(
+            self._ready, self._role, self._resend, self.requests.done,
+            partial(say, self.host), lambda status, text: self.fail(text, status),
+            self.drain, self._ended, self._heard, self.saving.ask,
+        )  # fmt: skip
+        try:
+            self.consensus = self._spawn(self.loop, events)
+        except (OSError, RaftException) as error:
+            self.fail(f"the consensus process cannot be started: {error}", 1)
+
+    def _heard(self, nid: str, note: bytes) -> None:
+        """A note of another node's serving side."""
+        if not self.versions.heard(nid, note):
+            self.guard.heard(nid, note)
+
+    def _tell(self, nid: str, note: bytes) -> None:
+        if self.consensus is not None:
+            self.consensus.digests(nid, note)
+
+    def _fetch(self, index: int) -> None:
+        """This program cannot run entry `index`: go on behind data of other nodes that hold it."""
+        if self._said.role == "leader":
+            self.ask(Future(("transfer",)), Request("transfer", [""]))
+        if self.consensus is not None:
+            self.consensus.fetch(index)
+        self._drain_soon()  # what comes is passed over from now on
+
+    def _ready(self, ready: Ready) -> None:
+        self.cluster = ready.cluster
+        if ready.cluster:
+            self.versions.begin(ready.cluster)
+        self.applier.incarnation = ready.incarnation
+        self._attends = False
+        self.saving.known(ready.snapshot_index)
+        self.proposer.new_session(ready.start, self.consensus)
+        loaded = partial(self._loaded, self.consensus)
+        if ready.snapshot_path and ready.snapshot_index > self.applier.index:
+            self._load(ready.snapshot_path, loaded)
+        else:
+            loaded()
+
+    def _loaded(self, consensus: Consensus | None) -> None:
+        """This side has what `consensus` said it should load: ask for the log from there."""
+        if consensus is not None and consensus is self.consensus:
+            consensus.applied(self.applier.index)
+        self._drain_soon()
+        if not self.started.done():
+            self.callbacks.tell("on_start")
+            self.open()
+
+    # What consensus says
+
+    def read(self, context: int, by_lease: bool) -> None:
+        """Of ReadSink."""
+        if self.consensus is not None:
+            self.consensus.read(context, by_lease)
+
+    def lease(self) -> tuple[int, int] | None:
+        """Of ReadSink."""
+        shown = None if self.consensus is None else self.consensus.lease()
+        return shown[1:] if shown is not None and shown[0] == self.applier.index else None
+
+    def _role(self, now: RoleFact) -> None:
+        self._said = now
+        self._show_role()
+
+    def _show_role(self) -> None:
+        before = self.role
+        now = self.role = shown(self._said, before, self.applier.term)
+        leads = now.role == "leader" and now.serving
+        self.versions.lead(leads, self.applier.founded_ms >= self.started_ms)
+        self.clocks.take_part(leads, now.serving)
+        self._let_in()
+        if self.front.loading != (self._is_blocked or not self._is_whole):
+            self._block()  # what blocks a follower does not block a leader
+        self.expiry.lead(leads)
+        self.memory.lead(leads)
+        self.take_role(now.role)
+        changed = (before.role, before.term) != (now.role, now.term)
+        if changed and now is self._said and now.term:
+            self.note(line_of(now))
+            self.host.log_info(line_of(now))
+        if before.role != now.role:
+            for event in callbacks_of(before.role, now.role):
+                self.callbacks.tell(event)
+        if now.serving and not before.serving:
+            self.callbacks.tell("on_ready")
+        if before.serving and not now.serving:
+            self.host.store.changes.tracking.forget()  # what others write does not come here
+        self._settle_soon()
+
+    def _let_in(self) -> None:
+        """Serve, if a leader is known and the time."""
+        self.gate.set_serving(self.role.serving and self.clocks.is_settled)
+        self._let_write()
+
+    def _refuse_growth(self, is_full: bool) -> None:
+        self.front.is_full = is_full
+
+    def _set_clock(self, follows_wall: bool, advance_ms: int) -> None:
+        if self.consensus is not None:
+            self.consensus.clock(follows_wall, advance_ms)
+
+    def ask_status(self, tell: Callable[[dict[str, Any]], None]) -> None:
+        future = Future(("status",))
+        future.add_done_callback(
+            lambda done: tell(done.value) if isinstance(done.value, dict) else None
+        )
+        self.ask(future, Request("status"))
+
+    def _let_write(self) -> None:
+        """Let writes leave; with commands of the program's own not before this node has run what
+        was in the log when it started: it cannot know whether it will be able to answer them.
+        """
+        serving = self.role.serving and self.clocks.is_settled
+        if serving and self.versions.mine.offers and not self._has_caught_up:
+            if not self._is_catching_up:
+                self._is_catching_up = True
+                self.front.catch_up().add_done_callback(self._read_once)
+            return
+        self.proposer.set_serving(serving and not self._is_blocked)
+
+    def _read_once(self, reading: Future) -> None:
+        """A linearizable read came back, or failed: the node has all that was written before."""
+        self._has_caught_up = not isinstance(reading.value, BaseException)
+        self.loop.call_later(0 if self._has_caught_up else SWEEP_SECONDS, self._try_writes)
+
+    def _try_writes(self) -> None:
+        self._is_catching_up = False
+        self._let_write()
+
+    def _resend(self) -> None:
+        self.proposer.resend()
+        self.gate.ask_again()
+
+    def note(self, text: str) -> None:
+        """Keep what happened, for who looks at this node. It names no keys and no values."""
+        self.recent.append((time.time(), text))
+
+    def fail(self, text: str, status: int) -> None:
+        """The node cannot go on; said once."""
+        if self._fatal is not None or self.is_stopping:
+            return
+        self._fatal = (status, text)
+        self.front.loading = True
+        if not self.started.done():
+            self.started.set(RaftException(text))
+        else:
+            self.host.fail(text, status)
+
+    def _ended(self, how: str) -> None:
+        """The consensus process is gone. What it committed is applied, the rest is unknown."""
+        consensus, self.consensus = self.consensus, None
+        if consensus is None:
+            return
+        if self._fatal is None and not self.guard.halted:
+            self._drain_rest(consensus)
+            self.guard.turn()
+        self._taken.clear()
+        consensus.kill()
+        consensus.close()
+        self.proposer.drop_session()
+        self.requests.drop()
+        self.gate.hold()
+        if self.is_stopping:
+            self.ended()
+            return
+        self._role(RoleFact("joining", self.role.term, "", "", False))
+        self.settle()
+        if self._fatal is not None:
+            return
+        text = self.restarts.ended(how)
+        if text is not None:
+            self.fail(text, 1)
+        else:
+            gone = f"consensus process {consensus.pid} ended ({how}); starting it again"
+            self.host.log_error(gone)
+            self.note(gone)
+
+    # Left to `Service`, which knows the front
+
+    def open(self) -> None:
+        """The data are there for the first time: clients may come."""
+        raise NotImplementedError
+
+    def take_role(self, role: str) -> None:
+        """The node's part in the cluster may be another one than before."""
+        raise NotImplementedError
+
+    def pass_by(self) -> None:
+        """The data go on behind a snapshot, and messages before that are never heard here."""
+        raise NotImplementedError
+
+    def ended(self) -> None:
+        """Consensus has ended while the node stops."""
+        raise NotImplementedError
+
+    def write_ahead(self, words: list[Any]) -> None:
+        """Put a command of the system's own into the log, in front of all that has not left yet.
+
+        Clients may have written before this node led, and what they wrote means what is agreed.
+        """
+        raise NotImplementedError
+
+    # Applying
+
+    @property
+    def _is_whole(self) -> bool:
+        """Whether the data are those of an entry, so that one may go on from there."""
+        return self._loading is None and self._fatal is None and not self.guard.halted
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether no more commands are taken."""
+        return self.is_stopping or self._fatal is not None or self.guard.halted
+
+    @property
+    def _is_blocked(self) -> bool:
+        """Whether the log has, or may have next, what this program cannot run.
+
+        What clients write here might take effect elsewhere, and nobody could tell them the result.
+        A leader says in the log that such commands are refused, before anything that it takes.
+        """
+        return bool(self.standstill or (self.versions.foreign and self.role.role != "leader"))
+
+    def _block(self) -> None:
+        """Keep clients waiting as long as that is so."""
+        if self._is_blocked or not self._is_whole:
+            self.front.begin_load(self.loop.time())
+            self._arm()
+        else:
+            self.front.loading = False
+            self.front.go_on()
+        self._let_write()
+
+    def _go_on(self) -> None:
+        """The standstill is over."""
+        self._block()
+        self.drain()
+
+    def _pass_over(self, record: Any) -> None:
+        """While data of other nodes are on their way: nothing else is of use."""
+        if _entry.header(record).kind not in LOGGED:
+            self.applier.record(record)
+
+    def drain(self) -> None:
+        """Take and apply records for at most a time slice, then answer."""
+        if not self._is_whole or (self.standstill and not self.standstill.is_fetching):
+            return  # a snapshot that is being loaded ends with another drain, a standstill too
+        until = time.monotonic() + SLICE_SECONDS
+        try:
+            while self.consensus is not None and self._drain_some(self.consensus):
+                if time.monotonic() > until:
+                    self._drain_soon()
+                    break
+        except Unable as error:
+            self._stand_still(error)
+        except Exception as error:
+            self._apply_failed(error)
+        if not self.guard.turn():  # before any answer leaves
+            return
+        if self._said.role != self.role.role:
+            self._show_role()
+        self.settle()
+        self.expiry.applied()
+        if self._is_whole and not self.is_stopping:  # nobody would wait for its end
+            self.saving.write_if_due()
+
+    def _stand_still(self, error: Unable) -> None:
+        """Go no further than the entry before one that this program cannot run."""
+        self.applier.index = error.index - 1
+        self.standstill.begin(error)
+        self._block()
+
+    def drain_to_removal(self) -> bool:
+        """Apply all there will be; whether it ends with this node's removal, or goes beyond."""
+        self.take_rest()
+        return self.applier.incarnation in self.applier.members.removed
+
+    def _drain_some(self, consensus: Consensus) -> bool:
+        """Apply what one look at the ring yields; False when there is nothing more."""
+        taken = self._taken
+        if not taken:
+            taken.extend(consensus.take(TAKE_BYTES))
+        applier = self.applier
+        take = self._pass_over if self.standstill.is_fetching else applier.record
+        while taken and self._loading is None:
+            if self.waits.waiters:
+                self._take_watched(taken[0], take)
+            else:
+                take(taken[0])
+            taken.popleft()
+            applier.give_way()
+            if applier.snapshot_wanted is not None:
+                path, applier.snapshot_wanted = applier.snapshot_wanted[0], None
+                self._load(path, partial(self._loaded, consensus))
+                take = applier.record  # a short one is in already, and ends a standstill
+        if not taken:  # also while it is loading: nothing may come behind a snapshot for long
+            consensus.release()
+        return self._loading is None and not consensus.sleep()
+
+    def _take_watched(self, record: Any, take: Callable[[Any], None]) -> None:
+        """Take a record, and let those try again who wait for a key that it touched."""
+        self.waits.look()
+        try:
+            take(record)
+        finally:
+            hits = self.waits.look_away()
+        self.waits.touched(hits)
+
+    def _drain_rest(self, consensus: Consensus) -> None:
+        """Apply what a dead consensus process left in the ring: it is committed.
+
+        What this program cannot run comes again from the log, with all behind it.
+        """
+        if self.standstill and not self.standstill.is_fetching:
+            return
+        try:
+            while self._loading is None and self._drain_some(consensus):
+                continue
+        except Unable as error:
+            self._stand_still(error)
+        except Exception as error:
+            self._apply_failed(error)
+
+    def _apply_failed(self, error: Exception) -> None:
+        """An entry cannot be applied: going on would leave this node with other data."""
+        if isinstance(error, NodeFailure):
+            self.fail(str(error), 1)
+            return
+        index = self.applier.index
+        logger.error("applying the log failed behind entry %d", index, exc_info=error)
+        self.fail(f"applying the log failed behind entry {index}: {error!r}", 1)
+
+    def settle(self) -> None:
+        """Write out what was answered; connections may go on with what they held."""
+        dirty = self.dirty
+        while dirty:
+            now = dirty[:]
+            dirty.clear()
+            for origin in now:
+                origin.settle()
+        attends = bool(self.waits.waiters) or self.front.hears()
+        if attends != self._attends and self.consensus is not None:
+            self._attends = attends
+            self.consensus.attend(attends)
+
+    # Snapshots
+
+    def _load(self, path: str, then: Callable[[], None]) -> None:
+        """Load a snapshot in slices; `then` is called when it is in."""
+        self.saving.writer.measure(path)
+        self.pass_by()
+        self._loading = self.applier.load(path)
+        self._after_load = then
+        self.front.begin_load(self.loop.time())
+        self._arm()
+        self._load_step()
+
+    def _load_step(self) -> None:
+        loading, then = self._loading, self._after_load
+        if loading is None or then is None:
+            return
+        until = time.monotonic() + SLICE_SECONDS
+        try:
+            for _ in loading:
+                if time.monotonic() > until:
+                    self.loop.call_soon(self._load_step)
+                    return
+        except Exception as error:  # whatever it is: half a snapshot is no state to serve
+            self.fail(f"snapshot cannot be loaded: {error or error!r}", 1)
+            return
+        self._loading = self._after_load = None
+        self.standstill.end()
+        self.waits.all_touched()
+        self._replaced()
+        self.note(f"loaded the snapshot of entry {self.applier.index}")
+        self.saving.loaded()
+        self._block()
+        then()
+
+    def _replaced(self) -> None:
+        """The data are others than before."""
+        self.host.store.changes.on_replaced()
+        self.host.store.databases.users.look()
+
+    def _snapshot_taken(self, path: str, index: int, term: int) -> None:
+        if self.consensus is not None:
+            self.consensus.snapshot_taken(path, index, term)
+        self.note(f"wrote a snapshot of entry {index}")
+        self.callbacks.tell("on_snapshot")
+
+    def _membership(self) -> None:
+        self.guard.members(self.applier.members)
+        self.versions.members(self.applier.members)
+        self.clocks.voters = sum(one.role == "voter" for one in self.applier.members.members)
+        self.callbacks.tell("on_membership")
+        names = [
+            one.nid if one.role == "voter" else f"{one.nid} (learning)"
+            for one in self.applier.members.members
+        ]
+        if names != self._named:
+            self._named = names
+            self.note(f"members are {', '.join(names)}")
+
+    # Requests to consensus
+
+    def ask(self, future: Future, request: Request) -> None:
+        """Pass a request on to consensus."""
+        if self.is_stopping:
+            future.set(TryAgain("the node stops; nothing was done"))
+        elif self.consensus is None:
+            future.set(ClusterDown("the consensus process is not there; nothing was done"))
+        else:
+            self.consensus.request(self.requests.add(future), request)
+
+    # Time
+
+    def second_passed(self) -> None:
+        """About every second."""
+        self.guard.tick()
+        self.memory.second_passed()
+        self.versions.tick()
+        self.host.store.databases.second_passed()
+
+    def _arm(self) -> None:
+        """Somebody waits: look for what is overdue from now on."""
+        if self._sweeping is None:
+            self._sweeping = self.loop.call_later(SWEEP_SECONDS, self._sweep)
+
+    def _sweep(self) -> None:
+        self._sweeping = None
+        now = self.loop.time()
+        self.proposer.sweep(now)
+        self.gate.sweep(now)
+        self.requests.sweep(now)
+        self.front.sweep(now)
+        self.settle()
+        held = self.guard.sweep(now) or self._loading is not None
+        if held or not (self.proposer.idle and self.gate.idle and self.requests.idle):
+            self._arm()
+
+    # Stopping
+
+    @property
+    def can_answer(self) -> bool:
+        """Whether what is under way can still come to an end."""
+        return self.consensus is not None and self._fatal is None and not self.guard.halted
+
+    def take_rest(self) -> None:
+        """Apply what is left in the ring: nothing more comes."""
+        if self.consensus is not None and self._is_whole:
+            self._drain_rest(self.consensus)
+            self.guard.turn()
+            self.settle()
+
+    def write_last(self, then: Callable[[], None]) -> None:
+        """Leave nothing of the program's own commands to be run again by its next version."""
+        self.writes_last = bool(self.versions.used) and self._is_whole and not self.standstill
+        if not self.writes_last or self.consensus is None:
+            self.writes_last = False
+            then()
+        elif self.saving.writer.busy:
+            self.loop.call_later(SWEEP_SECONDS, self.write_last, then)
+        else:
+            future = Future(("snapshot",))
+            future.add_done_callback(lambda _: self._wrote_last(then))
+            self.saving.write([(future, None)])
+
+    def _wrote_last(self, then: Callable[[], None]) -> None:
+        self.writes_last = False
+        then()
+
+    def drop_consensus(self) -> None:
+        """End it, and answer whoever waits for something that only consensus could bring."""
+        self.standstill.end()
+        self.memory.stop()
+        if self._sweeping is not None:
+            self._sweeping.cancel()
+        self.saving.stop()
+        self.requests.drop()
+        self.proposer.drop_session(Uncertain("the node stopped; the write may have happened"))
+        self._taken.clear()
+        consensus, self.consensus = self.consensus, None
+        if consensus is not None:
+            consensus.kill()
+            consensus.close()

@@ -1,0 +1,1 @@
+"""Saving snapshots and handing them out as backups."""

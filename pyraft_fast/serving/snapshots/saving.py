@@ -1,0 +1,119 @@
+"""When snapshots are written, and who waits for one: `snapshot` writes them."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from pyraft_fast.errors import TryAgain
+from pyraft_fast.future import Future
+from pyraft_fast.serving.replica.apply import Applier
+from pyraft_fast.serving.replica.rows import Rows
+from pyraft_fast.serving.snapshots.backups import Backups
+from pyraft_fast.serving.snapshots.snapshot import SnapshotWriter, Taken, Waiter, tell_all
+from pyraft_fast.settings import Settings
+from pyraft_fast.storage.snapshot import Meta
+from pyraft_fast.worker.data.store import Store
+
+logger = logging.getLogger(__name__)
+
+LATER_SECONDS: Final = 0.05  # until another look at whether one may begin
+
+
+class Means(NamedTuple):
+    """What it needs of its shard."""
+
+    meta: Callable[[], Meta]  # the head of a snapshot of now
+    is_ending: Callable[[], bool]
+    is_loading: Callable[[], bool]
+    taken: Taken  # told of each snapshot that is written
+
+
+class Saving:
+    """The snapshots of one shard. Loop thread only."""
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        settings: Settings,
+        store: Store,
+        rows: Rows,
+        applier: Applier,
+        means: Means,
+    ) -> None:
+        self._loop = loop
+        self._settings = settings
+        self._store = store
+        self._rows = rows
+        self._applier = applier
+        self._means = means
+        self.writer = SnapshotWriter(loop, settings.folder, settings.nid, self._taken)
+        self.backups = Backups(loop, self.want)
+        self.index = 0  # the last entry in the newest snapshot
+        self.seconds = 0  # when this process wrote one
+        self._inside = (0, 0)  # commands and log bytes of the one being written
+        self._wanted: list[Waiter] = []  # for one that begins later than they came
+
+    def write_if_due(self) -> None:
+        """Write one if the log behind the newest is long enough."""
+        if self.writer.is_due(*self._applier.behind(self.index), self._settings.log_max):
+            self.write([])
+
+    def write(self, waiters: list[Waiter]) -> None:
+        """Write one of now, where none is being written; tell `waiters` when it is there."""
+        self.writer.wait(waiters)
+        self._rows.used_anew()
+        self._inside = self._applier.commands, self._applier.log_bytes
+        self.writer.start(self._means.meta(), self._store.dump_items)
+
+    def ask(self) -> None:
+        """Consensus wants one, for a peer or for room on the disk."""
+        if self.writer.may_start:
+            self.want(Future(("snapshot",)), None)
+
+    def want(self, future: Future, copy_to: str | None) -> None:
+        """Write one of now; behind the one that is being written, if any."""
+        self._wanted.append((future, copy_to))
+        if len(self._wanted) == 1:
+            self._write_wanted()
+
+    def _write_wanted(self) -> None:
+        """One for all who want one, as soon as none is being written or loaded."""
+        if self._means.is_ending():
+            error = TryAgain("the node stops; no snapshot was written")
+        elif self._applier.index == 0:
+            error = TryAgain("there is nothing to write yet")
+        elif self.writer.busy or self._means.is_loading():
+            self._loop.call_later(LATER_SECONDS, self._write_wanted)
+            return
+        else:
+            wanted, self._wanted = self._wanted, []
+            self.write(wanted)
+            return
+        wanted, self._wanted = self._wanted, []
+        tell_all(wanted, error)
+
+    def _taken(self, path: str, index: int, term: int) -> None:
+        self._applier.discount(*self._inside)
+        self.known(index)
+        self.seconds = int(time.time())
+        logger.debug("snapshot of entry %d written to %s", index, path)
+        self._means.taken(path, index, term)
+
+    def known(self, index: int) -> None:
+        """There is one of this entry."""
+        self.index = max(self.index, index)
+
+    def loaded(self) -> None:
+        """The data are those of a snapshot that came from elsewhere, or from before the start."""
+        self._inside = 0, 0  # none of what has been counted since then
+        self.known(self._applier.index)
+
+    def stop(self) -> None:
+        """Write no more; who waits is told."""
+        self.writer.stop()
+        self.backups.stop()
+        self._write_wanted()

@@ -1,0 +1,1 @@
+"""How nodes that run different releases agree on what commands mean."""

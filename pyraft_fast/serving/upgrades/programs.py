@@ -1,0 +1,81 @@
+"""What the program in this process can: its own write commands, each in the versions it has.
+
+A handler that was replaced while the node runs stays known: the log may still hold commands that
+mean the old one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from pyraft_fast.worker.data.agreement import Meaning, key_of
+from pyraft_fast.worker.fingerprint import fingerprint
+from pyraft_fast.worker.marks import marks_of
+from pyraft_fast.worker.records import OURS
+from pyraft_fast.worker.versions import stated_of
+
+REPLACED_MAX: Final = 4  # handlers of one command that are kept
+Function = Callable[..., Any]
+
+
+def code_of(function: Function) -> int:
+    """Stands for the code of a handler; 0 where nobody can tell."""
+    code = marks_of(function).code
+    return fingerprint(function) if code is None else code()
+
+
+def is_built_in(name: str, function: Function) -> bool:
+    """Whether this is our own command of that name."""
+    ours = OURS.get(name)
+    return ours is not None and ours.function is function
+
+
+class Functions:
+    """The functions of the program's write commands, by key (`agreement.key_of`) and meaning."""
+
+    def __init__(self, worker_map: Mapping[int, Any]) -> None:
+        self._worker_map = worker_map
+        self._known: dict[str, list[tuple[Meaning, Function]]] = {}
+
+    def look(self) -> dict[str, tuple[Meaning, ...]]:
+        """Read the tables anew; returns what to offer, the preferred version of a command first.
+
+        What the tables no longer have is not offered, though it can still be run.
+        """
+        offers: dict[str, tuple[Meaning, ...]] = {}
+        for offset, worker in list(self._worker_map.items()):
+            for row in worker.table.all_rows():
+                if row.logged and not is_built_in(row.name, row.function):
+                    key = key_of(offset, row.name)
+                    offers[key] = self._take(key, row.function)
+        return offers
+
+    def _take(self, key: str, function: Function) -> tuple[Meaning, ...]:
+        known = self._known.setdefault(key, [])
+        if known and known[0][1] is function:
+            return tuple(meaning for meaning, _ in known)
+        stated = stated_of(function)
+        if stated is None:
+            now = [(Meaning(1, code_of(function), False), function)]
+        else:
+            functions = {**stated.earlier, stated.number: function}
+            now = [
+                (Meaning(number, code_of(functions[number]), True), functions[number])
+                for number in sorted(functions, reverse=True)
+            ]
+        before = [pair for pair in known if pair[0] not in dict(now)]
+        known[:] = [*now, *before[:REPLACED_MAX]]
+        return tuple(meaning for meaning, _ in known)
+
+    def find(self, key: str, meaning: Meaning) -> Function | None:
+        """What runs a command in this version; None where the program has no such code."""
+        for known, function in self._known.get(key, ()):
+            if known.is_same(meaning):
+                return function
+        return None
+
+    def newest(self, key: str) -> Function | None:
+        """The preferred function of a command."""
+        known = self._known.get(key)
+        return known[0][1] if known else None

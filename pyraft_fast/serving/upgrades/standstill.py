@@ -1,0 +1,159 @@
+"""What a node does when the log asks for what its program cannot run.
+
+An example: a program is killed, and started again without its handler `price`, or with another
+version of it. Entry 50 of the log says `price tea 100`. To run other code, or none, would change
+what was acknowledged. So the node stands still at entry 49:
+
+1. The program may add the handler a moment later, as it does after `start()`. Then it goes on.
+2. Other nodes have run the entry: this one gets their data, and goes on behind it. Where none has,
+   since all were killed and come back with another program, it says so and waits on.
+3. Alone it stops, and says which handler is missing and what to do.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast import _entry
+from pyraft_fast.errors import RaftException
+from pyraft_fast.serving.host import Host
+from pyraft_fast.serving.upgrades.versions import Versions
+from pyraft_fast.worker.commands.once import CARRIED
+from pyraft_fast.worker.commands.once import NAME as ONCE
+from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, Meaning, key_of
+from pyraft_fast.worker.data.watches import EXEC
+
+LOOK_SECONDS: Final = 0.05  # between looks whether the program has the handler
+OTHERS_SECONDS: Final = 0.5  # that it has for that, before others are asked for their data
+ALONE_SECONDS: Final = 5.0  # before a node without others gives up
+LEGACY_SECONDS: Final = 4.0  # before others count as nodes of a release that knows no versions
+ASK_SECONDS: Final = 5.0  # between questions for data: another node may have them
+HELP_SECONDS: Final = 15.0  # without data, before somebody is told what to do
+
+
+UNSTATED: Final = Meaning(1, 0, False)
+
+
+class Unable(RaftException):
+    """The entry behind the last one applied has a command that this program cannot run.
+
+    `is_begun`: commands before it in the entry were run, so only other data can help.
+    """
+
+    def __init__(self, index: int, name: str, meaning: Meaning, is_begun: bool = False) -> None:
+        super().__init__(
+            f"entry {index} of the log needs version {meaning.version} of handler {name!r}, and "
+            "this program does not have it"
+            if meaning.stated
+            else f"entry {index} of the log needs handler {name!r} as it was then, and this "
+            "program does not have it, or with other code"
+        )
+        self.index = index
+        self.name = name
+        self.is_begun = is_begun
+
+
+CURE: Final = (
+    "Start the program as it was once more and stop it in order (Ctrl-C or SIGTERM): then nothing "
+    "of it is left to be run again. Or keep the earlier function beside the new one, with "
+    "@version. A node alone can also run the log through the changed code, whatever becomes of the "
+    "data: start it with --accept-changes"
+)
+
+
+def check_known(index: int, record: Any, foreign: dict[str, Meaning]) -> None:
+    """Raise Unable if an entry has one of the commands that only other nodes can run."""
+    for offset, words in _entry.decode_record(record):
+        if (offset, words[0]) == (SYSTEM_OFFSET, EXEC):
+            keys = [key_of(0, str(write[0]).lower()) for write in words[2]]
+        elif str(words[0]).lower() == ONCE:
+            keys = [key_of(0, str(words[CARRIED]).lower())]
+        else:
+            keys = [key_of(offset, str(words[0]).lower())]
+        for key in keys:
+            if key in foreign:
+                raise Unable(index, key, foreign[key])
+
+
+class Means(NamedTuple):
+    """What a standstill does to its node."""
+
+    go_on: Callable[[], None]  # apply the log again
+    fetch: Callable[[int], None]  # ask other nodes for data that hold this entry
+    fail: Callable[[str, int], None]  # stop the node
+
+
+class Standstill:
+    """From an Unable until the log goes on. Loop thread only."""
+
+    def __init__(
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        versions: Versions,
+        means: Means,
+    ) -> None:
+        self._host = host
+        self._loop = loop
+        self._versions = versions
+        self._means = means
+        self._error: Unable | None = None
+        self._since = self._asked = 0.0
+        self._has_helped = False
+        self._timer: asyncio.TimerHandle | None = None
+        self.is_fetching = False  # records are passed over until a snapshot comes
+
+    def __bool__(self) -> bool:
+        return self._error is not None
+
+    def begin(self, error: Unable) -> None:
+        """The log cannot go on."""
+        self._error = error
+        self._since = self._loop.time()
+        self._look()
+
+    def end(self) -> None:
+        """Data came that hold the entry, or the node stops."""
+        self._error = None
+        self.is_fetching = False
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _look(self) -> None:
+        error = self._error
+        if error is None:
+            return
+        self._timer = self._loop.call_later(LOOK_SECONDS, self._look)
+        self._versions.look()
+        is_known = error.name not in self._versions.foreign and not error.is_begun
+        if is_known and not self.is_fetching:
+            self.end()
+            self._means.go_on()
+            return
+        now = self._loop.time()
+        waited = now - self._since
+        if not self._versions.has_others:
+            if waited > ALONE_SECONDS:
+                self.end()
+                self._means.fail(f"{error}. {CURE}", 1)
+        elif self._host.store.level == 1 and not self._versions.has_new_others:
+            if waited > LEGACY_SECONDS:
+                self._host.log_warn(
+                    f"{error}; the other nodes' release cannot give their data for that, so it is "
+                    "run as this program does it"
+                )
+                self._versions.forget_before()
+        elif waited > OTHERS_SECONDS and (not self._asked or now - self._asked > ASK_SECONDS):
+            if not self._asked:
+                self._host.log_warn(f"{error}; getting the data from the other nodes")
+            self._asked = now
+            self.is_fetching = True
+            self._means.fetch(error.index)
+        elif waited > HELP_SECONDS and not self._has_helped:
+            self._has_helped = True
+            self._host.log_error(
+                f"{error}; no other node has given its data either, maybe since all run the same "
+                f"program. {CURE}"
+            )

@@ -1,0 +1,523 @@
+"""Which commands may be used: agrees on it with the other nodes, and says what the log means.
+
+Each node tells the others once a second, and at once when it may be news, what its program can
+(`agreeing.Program`). The leader proposes what follows; see `worker.data.agreement` for what becomes
+part of the replicated state. A client that calls what not all nodes have is refused by name, before
+anything is in the log.
+
+A log entry may ask for a version that this program does not have: `foreign` names such commands,
+and `standstill` has what happens then.
+
+At level 1 the log does not say what it means. There a small file of the node says with which
+program it was run so far (`_before`), so that a changed program is noticed at its first start. The
+leader then agrees with the others on level 2.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final
+
+from pyraft_fast.errors import ProtocolError, RaftException, TryAgain
+from pyraft_fast.limits import DIGESTS_BYTES_MAX
+from pyraft_fast.serving.host import Host
+from pyraft_fast.serving.replica.fill import Fill
+from pyraft_fast.serving.replica.members import Members
+from pyraft_fast.serving.upgrades.agreeing import LEGACY, Program, agree, can, decode, encode
+from pyraft_fast.serving.upgrades.programs import Function, Functions
+from pyraft_fast.storage import names
+from pyraft_fast.storage.small import read_small, write_small
+from pyraft_fast.worker.acl.users import DELETE as DELETE_USERS
+from pyraft_fast.worker.acl.users import SET as SET_USER
+from pyraft_fast.worker.acl.users import do_change as do_change_users
+from pyraft_fast.worker.data.agreement import (
+    AGREE,
+    LEVEL,
+    SYSTEM_OFFSET,
+    Agreement,
+    Lacking,
+    Meaning,
+    key_of,
+    read_agreement,
+    read_value,
+)
+from pyraft_fast.worker.data.databases import COUNT, COUNT_FIRST, do_count
+from pyraft_fast.worker.data.databases import LEVEL as DATABASES_LEVEL
+from pyraft_fast.worker.data.watches import EXEC, UNWATCH, WATCH, do_exec, do_unwatch, do_watch
+from pyraft_fast.worker.marks import marks_of
+from pyraft_fast.worker.records import CONNECTION, OURS, level_of
+
+logger = logging.getLogger(__name__)
+
+SILENT_SECONDS: Final = 10.0  # then a node does not count any more
+LEGACY_SECONDS: Final = 3.0  # that a node tells of digests and not of its program
+SHIFT_SECONDS: Final = 3.0  # that a clock counts that was told of
+MEMORY_SECONDS: Final = 3.0  # and how full a node is
+AGAIN_SECONDS: Final = 2.0  # between proposals of the same
+NAMES_SHOWN: Final = 10
+
+Propose = Callable[[list[Any]], None]
+
+
+def refusal(name: str, nids: Iterable[str]) -> TryAgain:
+    """The error for a command that some nodes cannot run."""
+    shown = sorted(nids)
+    nodes = f"node{'s' if len(shown) > 1 else ''} {', '.join(shown)}"
+    verb = "do" if len(shown) > 1 else "does"
+    return TryAgain(
+        f"'{name}' was not executed: {nodes} {verb} not have it, or with other code; it can be "
+        "used when all nodes run the same program"
+    )
+
+
+def needs_upgrade(name: str, nids: Iterable[str]) -> TryAgain:
+    """The error for one of our commands that some nodes' release does not know."""
+    nodes = ", ".join(sorted(nids)) or "unknown yet"
+    return TryAgain(
+        f"'{name}' was not executed: some nodes run an older release ({nodes}); it can be used "
+        "when all are upgraded"
+    )
+
+
+def do_agree(node: Any, words: list[Any]) -> bool:
+    """Entry `AGREE index agreement`: in force from here on, if that of entry `index` was before."""
+    store = node.store
+    if store.agreement.index != words[1]:
+        return False  # it was made without knowing the newest one
+    store.agree(read_agreement(words[2])._replace(index=store.version))
+    return True
+
+
+class Versions:
+    """Loop thread only, but for `changed`."""
+
+    def __init__(
+        self, host: Host, loop: asyncio.AbstractEventLoop, propose: Propose, folder: str
+    ) -> None:
+        self._host = host
+        self._path = names.joined(folder, names.program_name(host.nid))
+        self._cluster = 0
+        self._before: dict[str, Meaning] = {}
+        self._loop = loop
+        self._propose = propose
+        self._functions = Functions(host.worker_map)
+        self.mine = Program(LEVEL, {})
+        self.foreign: dict[str, Meaning] = {}  # agreed on, and not in this program
+        self.accepts_changes = False  # run the log through changed code, whatever it does
+        self.accepted: dict[str, Meaning] = {}  # what then runs with other code than it meant
+        self._leads = False
+        self.databases = COUNT_FIRST  # that there are to be, by this node's settings
+        self._is_young = False  # the cluster was founded after this node started
+        self.on_foreign: Callable[[], None] = lambda: None  # called when there is some, or none
+        self.on_agreement: Callable[[], None] = lambda: None  # called when another is in force
+        self.shift_ms: Callable[[], int | None] = lambda: None  # of this machine's clock
+        self.memory: Callable[[], Fill] = Fill  # of this node
+        # Called when another node is full, or not any more
+        self.on_memory: Callable[[], None] = lambda: None
+        self.send: Callable[[str, bytes], None] = lambda nid, note: None
+        self.used: dict[str, int] = {}  # versions that the log has behind the newest snapshot
+        self._others: dict[str, float] = {}  # members besides this one, since when
+        self._heard: dict[str, tuple[Program, float]] = {}
+        self._mute: dict[str, float] = {}  # since when nodes tell of digests alone
+        self._is_stale = True  # a table changed since `look`
+        self._proposed = (-1, 0.0)  # behind the agreement of which entry, and when
+        self._asked_level = False
+        self._warned: set[str] = set()
+
+    @property
+    def has_others(self) -> bool:
+        """Whether the cluster has other members."""
+        return bool(self._others)
+
+    # What the log means at level 1
+
+    def begin(self, cluster: int) -> None:
+        """The node has files, of this cluster: with which program was its log run?"""
+        self._cluster = cluster
+        match read_small(self._path):
+            case [int(noted), dict(commands)] if noted == cluster != 0:
+                with contextlib.suppress(TypeError, ValueError):
+                    said = {str(name): read_value(value) for name, value in commands.items()}
+                    self._before = {
+                        name: one for name, one in said.items() if isinstance(one, Meaning)
+                    }
+        self.find_foreign()
+
+    def _keep(self) -> None:
+        """Note the commands that are new to the log."""
+        new = {name: offer[0] for name, offer in self.mine.offers.items()}
+        if self._host.store.level == 1 and self._cluster and new.keys() - self._before.keys():
+            self._before = {**new, **self._before}
+            said = {name: list(one) for name, one in self._before.items()}
+            write_small(self._path, [self._cluster, said])
+
+    def forget_before(self) -> None:
+        """The others are of a release that runs the log by whatever program there is."""
+        self._before = {}
+        self.find_foreign()
+
+    @property
+    def has_new_others(self) -> bool:
+        """Whether a member was heard of that knows of agreements."""
+        return any(program.level > 1 for program, _ in self._heard.values())
+
+    def _in_force(self) -> Mapping[str, Meaning | Lacking]:
+        agreement = self._host.store.agreement
+        return self._before if agreement.level == 1 else agreement.commands
+
+    # What this program can
+
+    def changed(self) -> None:
+        """A table changed; from any thread."""
+        self._is_stale = True
+        with contextlib.suppress(RuntimeError):  # the loop is closed: nobody asks any more
+            self._loop.call_soon_threadsafe(self.look)
+
+    def look(self) -> None:
+        """Find out what this program can, if its tables have changed."""
+        if not self._is_stale:
+            return
+        self._is_stale = False
+        offers = self._functions.look()
+        if offers != self.mine.offers:
+            self.mine = Program(LEVEL, offers)
+            if len(encode(self.mine)) > DIGESTS_BYTES_MAX:
+                self._host.fail(
+                    f"this program has {len(offers)} write commands of its own, more than nodes "
+                    "can tell each other: give them shorter names, or fewer with more words",
+                    1,
+                )
+                return
+            self.tell()
+            self.consider()
+        self.find_foreign()
+
+    def agreed(self) -> None:
+        """Another agreement is in force."""
+        self.find_foreign()
+        self._count_databases()
+        self.on_agreement()
+
+    def find_foreign(self) -> None:
+        """The program changed, or the agreement: is there anything that only others can run?"""
+        before = bool(self.foreign)
+        self.foreign.clear()  # the same object for ever: who applies the log looks at it
+        for key, said in self._in_force().items():
+            if isinstance(said, Meaning) and self._find(key, said) is None:
+                self.foreign[key] = said
+                if any(said.version == one.version for one in self.mine.offers.get(key, ())):
+                    self._warn(
+                        f"handler {key!r} has other code than the log was written with, and the "
+                        f"same version {said.version}: what the log holds of it is not run by "
+                        "this code; if it does something else to the data, state a new version"
+                    )
+        if before != bool(self.foreign):
+            self.on_foreign()
+
+    def _find(self, key: str, said: Meaning) -> Function | None:
+        """What runs a command of the log in the version agreed on."""
+        function = self._functions.find(key, said)
+        if function is None and self.accepts_changes and not self._others:
+            function = self._functions.newest(key)
+            if function is not None:
+                self.accepted[key] = said
+        return function
+
+    # Others
+
+    def members(self, members: Members) -> None:
+        """The membership changed."""
+        self._cluster = members.cluster or self._cluster
+        now = self._loop.time()
+        nids = {member.nid for member in members.members} - {self._host.nid}
+        self._others = {nid: self._others.get(nid, now) for nid in nids}
+        self._heard = {nid: heard for nid, heard in self._heard.items() if nid in nids}
+        self.tell()
+
+    def tell(self) -> None:
+        """Say what this node can, and what its clock says."""
+        if self._others:
+            mine = self.mine._replace(shift_ms=self.shift_ms(), memory=self.memory())
+            self.send("", encode(mine))
+
+    def shifts(self) -> dict[str, int]:
+        """Of the wall clocks of other members that spoke lately; see `clocks`."""
+        now = self._loop.time()
+        return {
+            nid: program.shift_ms
+            for nid, (program, at) in self._heard.items()
+            if program.shift_ms is not None and now - at < SHIFT_SECONDS
+        }
+
+    def fills(self) -> dict[str, tuple[Fill, float]]:
+        """Of the memory of other members that spoke lately, and when they did; see `memory`."""
+        now = self._loop.time()
+        return {
+            nid: (program.memory, at)
+            for nid, (program, at) in self._heard.items()
+            if now - at < MEMORY_SECONDS
+        }
+
+    def propose_shift(self, shift_ms: int) -> None:
+        """Correct the distance between the log's clock and the members' wall clocks."""
+        agreement = self._host.store.agreement
+        self._offer(agreement, agreement._replace(shift_ms=shift_ms))
+
+    def heard(self, nid: str, note: bytes) -> bool:
+        """A note of another node came; False when it is about digests."""
+        now = self._loop.time()
+        try:
+            program = decode(note)
+        except ProtocolError as error:
+            logger.warning("node %s: %s", nid, error)
+            return True
+        if program is None:
+            self._heard_digest(nid, now)
+            return False
+        before = self._heard.get(nid)
+        self._mute.pop(nid, None)
+        self._heard[nid] = (program, now)
+        if (LEGACY if before is None else before[0]).memory.is_full != program.memory.is_full:
+            self.on_memory()
+        if before is None or before[0][:2] != program[:2]:
+            if before is None:
+                self.tell()  # it may be new, and wait for the same
+            self._compare(nid, program)
+            self.consider()
+        return True
+
+    def _heard_digest(self, nid: str, now: float) -> None:
+        """A node that tells of digests for a while, and not of its program, is an old one."""
+        told = self._heard.get(nid)
+        if told is not None and now - told[1] <= LEGACY_SECONDS:
+            return
+        if now - self._mute.setdefault(nid, now) > LEGACY_SECONDS:
+            self._heard[nid] = (LEGACY, now)
+
+    def _compare(self, nid: str, program: Program) -> None:
+        """Name code that differs under the same stated version: nobody else would notice."""
+        for name, offer in program.offers.items():
+            mine = {one.version: one for one in self.mine.offers.get(name, ())}
+            for one in offer:
+                own = mine.get(one.version)
+                if own is not None and own.code != one.code and own.code and one.code:
+                    self._warn(
+                        f"handler {name!r} has other code on node {nid} than here, and the same "
+                        f"version {one.version}: if it does something else to the data, state a "
+                        "new version"
+                    )
+
+    def _warn(self, text: str) -> None:
+        if text not in self._warned:
+            self._warned.add(text)
+            self._host.log_warn(text)
+
+    def _counted(self) -> tuple[dict[str, Program], Lacking]:
+        """The programs of the nodes that count, and the nodes that may still say something."""
+        now, level = self._loop.time(), self._host.store.agreement.level
+        counted = {self._host.nid: self.mine}
+        unheard = []
+        for nid, since in self._others.items():
+            told = self._heard.get(nid)
+            if told is None:
+                if now - since < SILENT_SECONDS:
+                    unheard.append(nid)
+            elif now - told[1] < SILENT_SECONDS and told[0].level >= level:
+                counted[nid] = told[0]
+        return counted, tuple(sorted(unheard))
+
+    # Agreeing
+
+    def lead(self, leads: bool, is_young: bool) -> None:
+        """This node leads and serves, or no longer; the cluster is young: nothing is as it was."""
+        self._leads, self._is_young = leads, is_young
+        self._keep()
+        self.consider()
+
+    def tick(self) -> None:
+        """About a second passed."""
+        self.tell()
+        self.consider()
+        self._count_databases()
+
+    def _count_databases(self) -> None:
+        """Where this node leads: let all nodes have as many databases as its settings say.
+
+        Commands that name one must do the same on each of them.
+        """
+        store = self._host.store
+        is_news = store.databases.count != self.databases
+        if self._leads and is_news and store.level >= DATABASES_LEVEL:
+            self._propose([COUNT, self.databases])
+
+    def consider(self) -> None:
+        """Where this node leads: propose what follows from what the nodes can, if that is news."""
+        now = self._loop.time()
+        agreement = self._host.store.agreement
+        if not self._leads or (self._proposed[0] == agreement.index and now < self._proposed[1]):
+            return
+        changed = self._next(agreement)
+        if changed is not None:
+            self._offer(agreement, changed)
+
+    def _next(self, agreement: Agreement) -> Agreement | None:
+        """What should be agreed on; None when that is so already."""
+        counted, unheard = self._counted()
+        commands = agree(agreement.commands, counted, unheard, self._host.nid)
+        level = agreement.level
+        if level < LEVEL and self._is_known(LEVEL):
+            apart = any(not isinstance(said, Meaning) for said in commands.values()) or any(
+                not can(self.mine.offers.get(key, ())[:1], said)
+                for key, said in self._before.items()
+            )
+            if self._is_young or self._asked_level or apart:
+                level = LEVEL
+        if level == 1 or (level == agreement.level and commands == agreement.commands):
+            return None
+        return agreement._replace(level=level, commands=commands)
+
+    def _is_known(self, level: int) -> bool:
+        """Whether every member is known to know that level, also those that are away."""
+        return not self._older(level)
+
+    def _older(self, level: int) -> list[str]:
+        """The members that are not known to know that level."""
+        unknown = (LEGACY, 0.0)
+        return [nid for nid in self._others if self._heard.get(nid, unknown)[0].level < level]
+
+    def _offer(self, agreement: Agreement, changed: Agreement) -> None:
+        self._proposed = (agreement.index, self._loop.time() + AGAIN_SECONDS)
+        self._propose([AGREE, agreement.index, changed.encode()])
+
+    # What a command means
+
+    def dispatch(self, offset: int, name: str, function: Function) -> Function | RaftException:
+        """For a write that is called now: the function that the log will run, or why it may not."""
+        self.look()  # first: what follows from a changed table comes in front of this command
+        agreement = self._host.store.agreement
+        level = marks_of(function).level
+        if agreement.level == 1 and level_of(name) == level == 1:
+            return function
+        if level > agreement.level:  # a program's command on a cluster that is upgraded
+            error = self._ask(level, name)
+            if error is not None:
+                return error
+        key = key_of(offset, name)
+        if key not in self.mine.offers:
+            return self.need(level_of(name), name) or function
+        said = agreement.commands.get(key)
+        if not isinstance(said, Meaning) or not can(self.mine.offers[key][:1], said):
+            changed = self._next(agreement)  # the entry in front of this command may allow it
+            now = None if changed is None else changed.commands.get(key)
+            if changed is not None and isinstance(now, Meaning):
+                self._offer(agreement, changed)
+                said = now
+        if isinstance(said, Meaning):
+            return self._functions.find(key, said) or refusal(name, [self._host.nid])
+        return refusal(name, said or self._without(key))
+
+    def need(self, level: int, name: str) -> RaftException | None:
+        """Let the log come to this level in front of a command; or why that may not be yet."""
+        agreement = self._host.store.agreement
+        if level <= agreement.level:
+            return None
+        error = self._ask(level, name)
+        changed = None if error is not None else self._next(agreement)
+        if changed is not None:
+            self._offer(agreement, changed)
+        return error
+
+    def _ask(self, level: int, name: str) -> RaftException | None:
+        """Let the next agreement have this level, since a command wants it; or why it may not."""
+        older = self._older(level)
+        if older:
+            return needs_upgrade(name, older)
+        self._asked_level = True
+        return None
+
+    def _without(self, key: str) -> list[str]:
+        """The nodes that are not known to have a command."""
+        counted, unheard = self._counted()
+        return [*unheard, *(nid for nid, one in counted.items() if key not in one.offers)]
+
+    def elsewhere(self, offset: int, name: str) -> RaftException | None:
+        """The error for a name that this node does not have, if others do."""
+        self.look()
+        key = key_of(offset, name.lower())
+        counted, _ = self._counted()
+        if any(key in program.offers for program in counted.values()):
+            return refusal(name.lower(), self._without(key))
+        return None
+
+    def logged(self, offset: int, name: str, own: Function | None) -> Function | None:
+        """For a command of the log: the function that all nodes run; `own` is the table's.
+
+        None where this node has none, though others may.
+        """
+        agreement = self._host.store.agreement
+        if offset == SYSTEM_OFFSET:
+            return SYSTEM.get(name)
+        if agreement.level == 1:
+            before = self._before.get(key_of(offset, name.lower()))
+            return own if before is None else self._find(key_of(offset, name.lower()), before)
+        low = name.lower()
+        key = key_of(offset, low)
+        said = agreement.commands.get(key)
+        if isinstance(said, Meaning):
+            self.used[key] = said.version
+            return self._find(key, said)
+        ours = OURS.get(low)
+        if (
+            said is None
+            and ours is not None
+            and ours.kind != CONNECTION
+            and ours.level <= agreement.level
+        ):
+            return ours.function
+
+        def refused(node: Any, words: Any) -> None:
+            raise refusal(low, said or ())
+
+        return refused
+
+    def is_settling(self, is_young: bool) -> bool:
+        """Whether commands of this program may be refused now that can be used in a moment.
+
+        Then a member was not heard of yet, or what follows is on its way to the log. An older
+        cluster (not `is_young`) at level 1 agrees on nothing before something new is used.
+        """
+        if not self.mine.offers:
+            return False
+        agreement = self._host.store.agreement
+        unheard = set(self._counted()[1])
+        if agreement.level == 1:
+            return is_young and unheard.issuperset(self._older(LEVEL))
+        known = [agreement.commands.get(key, ()) for key in self.mine.offers]
+        return any(not isinstance(said, Meaning) and unheard.issuperset(said) for said in known)
+
+    def facts(self) -> dict[str, Any]:
+        """What INFO shows."""
+        agreement = self._host.store.agreement
+        refused = [
+            name for name, said in agreement.commands.items() if not isinstance(said, Meaning)
+        ]
+        return {
+            "level": agreement.level,
+            "level_known": LEVEL,
+            "commands_refused": refused[:NAMES_SHOWN],
+            "versions_needed": [f"{key}/{self.used[key]}" for key in sorted(self.used)],
+        }
+
+
+SYSTEM: Final[dict[str, Function]] = {
+    AGREE: do_agree,
+    WATCH: do_watch,
+    UNWATCH: do_unwatch,
+    EXEC: do_exec,
+    COUNT: do_count,
+    SET_USER: do_change_users,
+    DELETE_USERS: do_change_users,
+}

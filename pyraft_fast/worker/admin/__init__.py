@@ -1,0 +1,1 @@
+"""Commands about the node and the cluster: INFO, CONFIG, CLUSTER, RAFT and the like."""

@@ -1,0 +1,156 @@
+"""CONFIG: shows and changes a node's settings, and the parameters of Redis beside them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from copy import copy
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.protocol.replies import Map, Status
+from pyraft_fast.security.files import check_files
+from pyraft_fast.settings import SETTINGS, Setting, Settings
+from pyraft_fast.worker.admin.parameters import ALIASES, PARAMETERS, Parameter
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.words import (
+    Words,
+    arity_error,
+    glob,
+    option,
+    subcommand_error,
+    syntax_error,
+)
+
+COMMANDS: Final = Commands("server")
+HELP: Final = """\
+CONFIG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:
+GET <pattern>
+    Return parameters matching the glob-like <pattern> and their values.
+SET <directive> <value>
+    Set the configuration <directive> to <value>.
+RESETSTAT
+    Reset statistics reported by the INFO command.
+REWRITE
+    Rewrite the configuration file.
+HELP
+    Prints this help."""
+OWN: Final = {one.config: name for name, one in SETTINGS.items() if one.config}
+
+
+@COMMANDS.local("CONFIG <GET|SET|RESETSTAT> [argument ...]", "2.0.0", "Reads or changes settings.")
+def do_config(node: Any, words: Words) -> Any:
+    name = option(words[1])
+    if name == "GET" and len(words) > 2:
+        return _get(node, words[2:])
+    if name == "SET" and len(words) > 3:
+        return _set(node, words[2:])
+    if name == "RESETSTAT" and len(words) == 2:
+        node.reset_stats()
+        return True
+    if name == "REWRITE" and len(words) == 2:
+        raise CommandError("The server is running without a config file")
+    if name == "HELP" and len(words) == 2:
+        return [Status(line) for line in HELP.splitlines()]
+    if name in ("GET", "SET", "RESETSTAT", "REWRITE", "HELP"):
+        raise arity_error(f"config|{name.lower()}")
+    raise subcommand_error("config", words[1])
+
+
+def _get(node: Any, patterns: Words) -> Map:
+    shown = show_settings(node.settings)
+    found: dict[str, str] = {}
+    for pattern in map(str, patterns):
+        if pattern.lower() in shown:
+            found[pattern] = shown[pattern.lower()]
+        else:
+            fits = glob(pattern.lower())
+            found |= {name: text for name, text in shown.items() if fits(name)}
+    return Map(found)
+
+
+def _set(node: Any, words: Words) -> bool:
+    if len(words) % 2:
+        raise syntax_error()
+    wanted: dict[str, str] = {}
+    for name, text in zip(words[::2], words[1::2], strict=True):
+        if str(name).lower() in wanted:
+            raise _refusal(str(name).lower(), "duplicate parameter")
+        wanted[str(name).lower()] = str(text)
+    change_settings(node.settings, wanted)
+    return True
+
+
+def show_settings(settings: Settings) -> dict[str, str]:
+    """All names that CONFIG knows, and their values as texts."""
+    theirs = {name: parameter.value for name, parameter in PARAMETERS.items()} | settings.hints
+    older = {older: theirs[name] for older, name in ALIASES.items()}
+    return {**theirs, **older, **settings.shown()}
+
+
+def change_settings(settings: Settings, wanted: Mapping[str, str]) -> None:
+    """Give settings other values while the node runs: all, or none. Raises CommandError."""
+    shown = show_settings(settings)
+    for name in wanted:
+        if name not in shown:
+            raise CommandError(
+                f"Unknown option or number of arguments for CONFIG SET - '{name[:128]}'"
+            )
+    own: dict[str, Any] = {}
+    hints: dict[str, str] = {}
+    for name, text in wanted.items():
+        try:
+            if text == shown[name]:
+                continue
+            if name in PARAMETERS or name in ALIASES:
+                today = ALIASES.get(name, name)
+                hints[today] = _read_theirs(PARAMETERS[today], text)
+            elif name in OWN:
+                own[OWN[name]] = _read_own(settings, OWN[name], text)
+            else:  # the port
+                raise _stuck(SETTINGS["addr"])
+        except ConfigError as error:
+            raise _refusal(name, str(error)) from None
+    _check_files(settings, own)
+    for name, value in own.items():
+        setattr(settings, name, value)
+    settings.hints.update(hints)
+    settings.on_change()
+
+
+def _check_files(settings: Settings, own: Mapping[str, Any]) -> None:
+    """Refuse certificates that could not be used. Raises CommandError."""
+    for name in [name for name in own if name.startswith("tls_")]:
+        wanted = copy(settings)
+        for other, value in own.items():
+            setattr(wanted, other, value)
+        try:
+            if settings.tls_cluster and name != "tls_auth_clients":
+                raise ConfigError("nodes use it, too: change the file itself, which is read anew")
+            check_files(wanted)
+        except ConfigError as error:
+            raise _refusal(SETTINGS[name].config, str(error)) from None
+
+
+def _read_theirs(parameter: Parameter, text: str) -> str:
+    value = parameter.read(text)
+    if parameter.reason and value != parameter.value:
+        raise ConfigError(parameter.reason)
+    return value
+
+
+def _read_own(settings: Settings, name: str, text: str) -> Any:
+    setting = SETTINGS[name]
+    value = setting.read(text)
+    if not setting.changes and value != getattr(settings, name):
+        raise _stuck(setting)
+    return value
+
+
+def _stuck(setting: Setting) -> ConfigError:
+    return ConfigError(f"it can't change while the node runs; start it with {setting.flag}")
+
+
+def _refusal(name: str, reason: str) -> CommandError:
+    return CommandError(
+        f"CONFIG SET failed (possibly related to argument '{name[:128]}') - {reason}"
+    )

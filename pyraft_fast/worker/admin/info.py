@@ -1,0 +1,371 @@
+"""INFO and ROLE: facts of the node, in the lines Redis tools read.
+
+The facts come as one dict from `node.info_facts()`; a missing one shows its neutral value.
+
+- version (str), nid (str), addr ("host:port"), run_id (40 hex digits), cluster (int)
+- uptime_seconds, connected_clients, waiting_clients, clients_max, connections_total
+  connections_rejected, commands_total, commands_per_second, input_bytes, output_bytes,
+  used_memory, used_memory_rss (with what is free inside), used_memory_startup, maxmemory,
+  evicted_keys (int); maxmemory_policy (str)
+- loading (bool), fsync (str), reads (str), password (bool)
+- last_save_seconds (int, epoch), saving (bool), last_save_ok (bool), log_commands (int, since the
+  last snapshot), snapshot_index (int)
+- role ("leader", "follower", "candidate", "learner", "observer", "joining",
+  "removed"), state (one letter), term, index (last applied), commit_index, last_index,
+  leader_nid, leader_addr
+- tls_port (int); links (str): what nodes show each other, "secret", "tls", both or "open";
+  links_unproven: list of ids of those that are let in without
+- voters, learners (all others), observers (those of them that stay so): lists of ids
+- members: list of dicts with nid, addr, role, contact_ms, and on
+  a leader match, lag, state, inflight_bytes (sent ahead of answers), queued_bytes (of the link)
+- reads_linearizable, reads_lease, reads_max-age, reads_local (int): reads that were let through at
+  that level; one with an age that needed a round counts as linearizable
+- digests (mode), digests_count (entries), digests_agreed, digests_agreed_by_all (indexes up to
+  which a majority or all voters are known to have the same data), digests_differing: list of ids
+- level, level_known (int): what the members have agreed on, and what this release knows;
+  commands_refused, versions_needed: lists of handlers' names, see `serving.upgrades.versions`
+- clock_off_ms: how far this machine's clock is ahead of the cluster's time
+- wal: dict of plain values, shown as wal_<name>
+- callbacks_failed, handlers_failed (int)
+- tallies: what became of each command's calls, by name; other_tallies: of what reached no handler
+  (`serving.replica.timing`)
+"""
+
+from __future__ import annotations
+
+import os
+import platform
+import resource
+import sys
+import time
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from pyraft_fast.protocol.replies import Verbatim
+from pyraft_fast.worker.notifications.channels import NAMED, PATTERN, SHARDED
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.words import Words, alone
+
+COMMANDS: Final = Commands("server")
+
+# Lines of the raft section, and the fact that each shows.
+_RAFT_LINES: Final = {
+    "node_id": "nid",
+    "role": "role",
+    "state": "state",
+    "term": "term",
+    "leader_id": "leader_nid",
+    "leader_addr": "leader_addr",
+    "commit_index": "commit_index",
+    "applied_index": "index",
+    "last_index": "last_index",
+    "snapshot_index": "snapshot_index",
+    "cluster_id": "cluster",
+    "links": "links",
+    "fsync": "fsync",
+    "reads": "reads",
+    "reads_linearizable": "reads_linearizable",
+    "reads_lease": "reads_lease",
+    "reads_max_age": "reads_max-age",
+    "reads_local": "reads_local",
+    "pending_batches": "pending_batches",
+    "consensus_pid": "consensus_pid",
+    "consensus_restarts": "consensus_restarts",
+    "level": "level",
+    "level_known": "level_known",
+    "clock_off_ms": "clock_off_ms",
+    "digests": "digests",
+    "digests_count": "digests_count",
+    "digests_agreed": "digests_agreed",
+    "digests_agreed_by_all": "digests_agreed_by_all",
+}
+REDIS_VERSION: Final = "7.0.15"  # whose commands, errors and reply shapes ours are held against
+SYSTEM_BYTES: Final = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+Facts = Mapping[str, Any]
+
+
+@COMMANDS.local("INFO [section ...]", "1.0.0", "Tells about this node.")
+def do_info(node: Any, words: Words) -> Verbatim:
+    wanted = {str(word).lower() for word in words[1:]} or {"default"}
+    if {"all", "everything"} & wanted:
+        wanted |= SECTIONS.keys()
+    elif "default" in wanted:
+        wanted |= SECTIONS.keys() - ON_DEMAND
+    facts = node.info_facts()
+    parts = [
+        f"# {name.capitalize()}\r\n" + "".join(f"{k}:{v}\r\n" for k, v in build(node, facts))
+        for name, build in SECTIONS.items()
+        if name in wanted
+    ]
+    return Verbatim("\r\n".join(parts))
+
+
+def split_addr(addr: str) -> tuple[str, int]:
+    """("host", port) of "host:port"; ("", 0) for an empty text."""
+    host, _, port = str(addr).rpartition(":")
+    return host.strip("[]"), int(port) if port.isdigit() else 0
+
+
+def is_leader(facts: Facts) -> bool:
+    """Whether the node leads, as far as its serving side knows."""
+    return facts.get("role") == "leader"
+
+
+def is_removed(facts: Facts) -> bool:
+    """Whether the node is out of the cluster for good."""
+    return facts.get("role") == "removed"
+
+
+def _server(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+    uptime = int(facts.get("uptime_seconds", 0))
+    return [
+        ("redis_version", REDIS_VERSION),
+        ("pyraft_fast_version", facts.get("version", "")),
+        ("redis_mode", "standalone"),
+        ("os", f"{platform.system()} {platform.release()} {platform.machine()}"),
+        ("arch_bits", 64),
+        ("multiplexing_api", "epoll"),
+        ("process_id", facts.get("process_id", 0)),
+        ("run_id", facts.get("run_id", "0" * 40)),
+        ("tcp_port", split_addr(facts.get("addr", ""))[1]),
+        ("tls_port", facts.get("tls_port", 0)),
+        ("python_version", platform.python_version()),
+        ("server_time_usec", time.time_ns() // 1000),
+        ("uptime_in_seconds", uptime),
+        ("uptime_in_days", uptime // 86400),
+        ("executable", sys.executable),
+        ("config_file", ""),
+    ]
+
+
+def _clients(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+    return [
+        ("connected_clients", facts.get("connected_clients", 0)),
+        ("maxclients", facts.get("clients_max", 0)),
+        ("blocked_clients", facts.get("waiting_clients", 0)),
+        ("tracking_clients", facts.get("tracking_clients", 0)),
+        ("pubsub_clients", len(node.store.channels.clients)),
+    ]
+
+
+def _human(size: int) -> str:
+    for unit, letter in ((1 << 30, "G"), (1 << 20, "M"), (1 << 10, "K")):
+        if size >= unit:
+            return f"{size / unit:.2f}{letter}"
+    return f"{size}B"
+
+
+def _memory(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+    """Of the process with the data. What is free inside it counts as held, and not as used."""
+    held = int(facts.get("used_memory_rss", 0))
+    sizes = {
+        "used_memory": int(facts.get("used_memory", 0)),
+        "used_memory_rss": held,
+        "used_memory_peak": max(held, resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024),
+        "used_memory_startup": int(facts.get("used_memory_startup", 0)),
+        "total_system_memory": SYSTEM_BYTES,
+        "maxmemory": int(facts.get("maxmemory", 0)),
+    }
+    lines: list[tuple[str, Any]] = []
+    for name, size in sizes.items():
+        lines += [(name, size), (f"{name}_human", _human(size))]
+    return [*lines, ("maxmemory_policy", facts.get("maxmemory_policy", "noeviction"))]
+
+
+def _persistence(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+    lines = [
+        ("loading", int(bool(facts.get("loading", False)))),
+        ("rdb_changes_since_last_save", facts.get("log_commands", 0)),
+        ("rdb_bgsave_in_progress", int(bool(facts.get("saving", False)))),
+        ("rdb_last_save_time", facts.get("last_save_seconds", 0)),
+        ("rdb_last_bgsave_status", "ok" if facts.get("last_save_ok", True) else "err"),
+        ("aof_enabled", 1),  # the log; a write error would end the node
+        ("aof_rewrite_in_progress", 0),
+        ("aof_rewrite_scheduled", 0),
+        ("aof_last_write_status", "ok"),
+        ("fsync", facts.get("fsync", "always")),
+        ("snapshot_index", facts.get("snapshot_index", 0)),
+    ]
+    return lines + [(f"wal_{name}", value) for name, value in facts.get("wal", {}).items()]
+
+
+def _stats(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+    listeners = node.store.channels.of
+    return [
+        ("total_connections_received", facts.get("connections_total", 0)),
+        ("total_commands_processed", facts.get("commands_total", 0)),
+        ("instantaneous_ops_per_sec", facts.get("commands_per_second", 0)),
+        ("total_net_input_bytes", facts.get("input_bytes", 0)),
+        ("total_net_output_bytes", facts.get("output_bytes", 0)),
+        ("rejected_connections", facts.get("connections_rejected", 0)),
+        ("evicted_keys", facts.get("evicted_keys", 0)),
+        *_hits(facts),
+        ("pubsub_channels", len(listeners[NAMED])),
+        ("pubsub_patterns", len(listeners[PATTERN])),
+        ("pubsubshard_channels", len(listeners[SHARDED])),
+        ("total_error_replies", sum(_errors_of(facts).values())),
+        ("handlers_failed", facts.get("handlers_failed", 0)),
+        ("callbacks_failed", facts.get("callbacks_failed", 0)),
+    ]
+
+
+def _hits(facts: Facts) -> list[tuple[str, int]]:
+    """Of GET alone: what nil means elsewhere differs from command to command."""
+    get = facts.get("tallies", {}).get("get")
+    missed = 0 if get is None else get.missed
+    return [
+        ("keyspace_hits", 0 if get is None else max(0, get.calls - missed - get.failed)),
+        ("keyspace_misses", missed),
+    ]
+
+
+def _errors_of(facts: Facts) -> dict[str, int]:
+    """Errors that clients were told, by code."""
+    found: dict[str, int] = {}
+    for tally in (*facts.get("tallies", {}).values(), *facts.get("other_tallies", ())):
+        for code, count in tally.errors.items():
+            found[code] = found.get(code, 0) + count
+    return found
+
+
+def _called(facts: Facts) -> Iterator[tuple[str, Any]]:
+    tallies = facts.get("tallies", {})
+    return ((name, tallies[name]) for name in sorted(tallies) if tallies[name].calls)
+
+
+def _cpu(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+    own = resource.getrusage(resource.RUSAGE_SELF)
+    ended = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return [
+        ("used_cpu_sys", f"{own.ru_stime:.6f}"),
+        ("used_cpu_user", f"{own.ru_utime:.6f}"),
+        ("used_cpu_sys_children", f"{ended.ru_stime:.6f}"),
+        ("used_cpu_user_children", f"{ended.ru_utime:.6f}"),
+    ]
+
+
+def _commandstats(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+    """Calls are counted, times are those of a sample."""
+    lines = []
+    for name, tally in _called(facts):
+        each_us = tally.times.sum_ns / max(tally.times.count, 1) / 1000
+        lines.append(
+            (
+                f"cmdstat_{name}",
+                f"calls={tally.calls},usec={round(each_us * tally.calls)},"
+                f"usec_per_call={each_us:.2f},rejected_calls={tally.refused},"
+                f"failed_calls={tally.failed}",
+            )
+        )
+    return lines
+
+
+def _errorstats(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+    return [(f"errorstat_{code}", f"count={n}") for code, n in sorted(_errors_of(facts).items())]
+
+
+def _latencystats(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+    lines = []
+    for name, tally in _called(facts):
+        if tally.times.count:
+            shares = ((50, 0.5), (99, 0.99), (99.9, 0.999))
+            shown = [f"p{of}={tally.times.share_ns(share) / 1000:.3f}" for of, share in shares]
+            lines.append((f"latency_percentiles_usec_{name}", ",".join(shown)))
+    return lines
+
+
+def _replication(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+    others = [member for member in facts.get("members", []) if member["nid"] != facts.get("nid")]
+    index = facts.get("index", 0)
+    if is_leader(facts):
+        lines: list[tuple[str, Any]] = [("role", "master"), ("connected_slaves", len(others))]
+        for at, member in enumerate(others):
+            host, port = split_addr(member["addr"])
+            lag = max(0, int(member.get("contact_ms", 0))) // 1000
+            offset = member.get("match", 0)
+            line = f"ip={host},port={port},state=online,offset={offset},lag={lag}"
+            lines.append((f"slave{at}", line))
+    else:
+        host, port = split_addr(facts.get("leader_addr", ""))
+        lines = [
+            ("role", "slave"),
+            ("master_host", host),
+            ("master_port", port),
+            ("master_link_status", "up" if facts.get("leader_nid") else "down"),
+            *_last_heard(facts),
+            ("master_sync_in_progress", int(bool(facts.get("loading", False)))),
+            ("slave_repl_offset", index),
+            ("slave_read_only", 0),
+            ("connected_slaves", 0),
+        ]
+    return [*lines, ("master_repl_offset", facts.get("commit_index", index))]
+
+
+def _last_heard(facts: Facts) -> list[tuple[str, int]]:
+    """Of the leader, where it was ever heard of."""
+    leader = facts.get("leader_nid")
+    members = facts.get("members", [])
+    silent = [one.get("contact_ms", -1) for one in members if one["nid"] == leader]
+    return [("master_last_io_seconds_ago", ms // 1000) for ms in silent if ms >= 0]
+
+
+def _raft(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+    lines = [(f"raft_{shown}", facts.get(name, "")) for shown, name in _RAFT_LINES.items()]
+    for name in (
+        "voters", "learners", "observers", "links_unproven", "digests_differing",
+        "commands_refused", "versions_needed",
+    ):  # fmt: skip
+        lines.append((f"raft_{name}", ",".join(facts.get(name, []))))
+    others = [member for member in facts.get("members", []) if member["nid"] != facts.get("nid")]
+    for at, member in enumerate(others):
+        shown = ",".join(f"{name}={value}" for name, value in member.items())
+        lines.append((f"raft_peer{at}", shown))
+    return lines
+
+
+def _keyspace(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+    lines = []
+    for store in node.store.databases.selectable():
+        count, expires = store.live_count(), len(store.deadlines)
+        if count:
+            lines.append((f"db{store.number}", f"keys={count},expires={expires},avg_ttl=0"))
+    return lines
+
+
+def _cluster(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+    return [("cluster_enabled", 0)]
+
+
+ON_DEMAND: Final = {"commandstats", "latencystats"}  # of ALL, or by name
+SECTIONS: Final = {
+    "server": _server,
+    "clients": _clients,
+    "memory": _memory,
+    "persistence": _persistence,
+    "stats": _stats,
+    "replication": _replication,
+    "cpu": _cpu,
+    "commandstats": _commandstats,
+    "errorstats": _errorstats,
+    "latencystats": _latencystats,
+    "raft": _raft,
+    "cluster": _cluster,
+    "keyspace": _keyspace,
+}
+
+
+@COMMANDS.local("ROLE", "2.8.12", "Tells whether this node leads.")
+def do_role(node: Any, words: Words) -> list[Any]:
+    alone(words)
+    facts = node.info_facts()
+    index = int(facts.get("index", 0))
+    if not is_leader(facts):
+        host, port = split_addr(facts.get("leader_addr", ""))
+        link = "connected" if facts.get("leader_nid") else "connect"
+        return ["slave", host, port, "removed" if is_removed(facts) else link, index]
+    replicas = []
+    for member in facts.get("members", []):
+        if member["nid"] != facts.get("nid"):
+            host, port = split_addr(member["addr"])
+            replicas.append([host, str(port), str(member.get("match", 0))])
+    return ["master", index, replicas]

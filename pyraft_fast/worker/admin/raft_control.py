@@ -1,0 +1,201 @@
+"""RAFT and pyraft's own control commands: membership, snapshots, the log, stopping.
+
+They run on the node that was asked and are no log entries themselves. What takes a while comes
+back as a future from the node, which serving awaits:
+
+- `node.request_change(op, nid, addr)`: op is "add", "observe", "remove", "promote", "demote",
+  "address"
+- `node.request_transfer(nid)`: hand leadership over; "" lets the node choose
+- `node.request_snapshot()`: write a snapshot; the result is True
+- `node.request_backup()` and `node.request_backup_piece(name, offset)`: see RAFT.BACKUP
+- `node.read_log(start, end)`: entries of this node's log as a list of JSON-ready dicts, or a
+  future of it; None for an open end
+- `node.request_async(*words)`: run a command through the log
+- `node.shutdown()`: stop this node, returning at once
+- `node.shutdown_from_log(time_ms)`: stop too, unless the entry is from before this start
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError
+from pyraft_fast.protocol.replies import Status
+from pyraft_fast.worker.data.codes import freeze
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.words import (
+    Words,
+    alone,
+    arity_error,
+    integer,
+    option,
+    positive,
+    subcommand_error,
+    syntax_error,
+)
+
+COMMANDS: Final = Commands("server")
+
+_PAGE_KEYS: Final = 100
+_PAGE_KEYS_MAX: Final = 10_000
+
+HELP: Final = (
+    "RAFT INFO: state of this node as JSON",
+    "RAFT LOG [start [end]]: entries of this node's log",
+    "RAFT NODE ADD <nid> <host:port> [OBSERVER]: add a member (it learns first, then votes; an "
+    "observer never does)",
+    "RAFT NODE DEMOTE <nid>: take a member's vote",
+    "RAFT NODE PROMOTE <nid>: give it a vote",
+    "RAFT NODE REMOVE <nid>: remove a member",
+    "RAFT SNAPSHOT: write a snapshot here",
+    "RAFT TRANSFER [nid]: hand leadership over",
+    "RAFT SHUTDOWN ALL: stop every node",
+)
+
+
+@COMMANDS.local("ADD_NODE nid address", "0.1.0", "Adds a member to the cluster.")
+def do_add_node(node: Any, words: Words) -> Any:
+    return node.request_change("add", str(words[1]), str(words[2]))
+
+
+@COMMANDS.local("DEL_NODE nid", "0.1.0", "Removes a member from the cluster.")
+def do_del_node(node: Any, words: Words) -> Any:
+    return node.request_change("remove", str(words[1]), "")
+
+
+@COMMANDS.local("SAVE", "1.0.0", "Writes a snapshot and waits for it.")
+@COMMANDS.local("CHECKPOINT", "0.1.0", "Writes a snapshot and waits for it.")
+def do_checkpoint(node: Any, words: Words) -> Any:
+    if len(words) > 1:
+        raise CommandError("a client cannot name the snapshot's file; CHECKPOINT takes no words")
+    return node.request_snapshot()
+
+
+@COMMANDS.local("BGSAVE [SCHEDULE]", "1.0.0", "Starts to write a snapshot.", most=1)
+def do_bgsave(node: Any, words: Words) -> Status:
+    if len(words) > 1 and option(words[1]) != "SCHEDULE":
+        raise CommandError("syntax error")
+    node.request_snapshot()
+    return Status("Background saving started")
+
+
+@COMMANDS.local(
+    "RAFT.BACKUP [name offset]",
+    "0.1.0",
+    "Begins a backup of now, or returns a piece of it.",
+    most=2,
+    group="cluster",
+)
+def do_backup(node: Any, words: Words) -> Any:
+    """Without words the answer is a name. With name and offset it is the length of the file, or -1
+    while it is being written, and the bytes there: none behind the last, and then it is forgotten.
+    """
+    if len(words) == 1:
+        return node.request_backup()
+    if len(words) != 3:
+        raise arity_error("raft.backup")
+    return node.request_backup_piece(str(words[1]), positive(words[2]))
+
+
+@COMMANDS.local("LASTSAVE", "1.0.0", "When the last snapshot was written, or the start.")
+def do_lastsave(node: Any, words: Words) -> int:
+    alone(words)
+    facts = node.info_facts()
+    return int(facts.get("last_save_seconds", 0) or time.time() - facts.get("uptime_seconds", 0))
+
+
+@COMMANDS.local("SHUTDOWN [NOSAVE|SAVE]", "1.0.0", "Stops this node.")
+def do_shutdown(node: Any, words: Words) -> Any:
+    for word in words[1:]:
+        if option(word) not in ("NOSAVE", "SAVE", "NOW", "FORCE"):
+            raise CommandError("syntax error")
+    node.shutdown()
+    return {"quit": True}
+
+
+@COMMANDS.write("raft.shutdown", "0.1.0", "Stops every node; see RAFT SHUTDOWN ALL.", grows=False)
+def do_shutdown_all(node: Any, words: Words) -> bool:
+    """Stop this node, unless the entry is an old one."""
+    node.shutdown_from_log(node.store.wall_ms)
+    return True
+
+
+@COMMANDS.local("GETLOG [start] [end]", "0.1.0", "Shows entries of this node's log.", most=2)
+def do_getlog(node: Any, words: Words) -> Any:
+    return _log(node, words[1:])
+
+
+def _log(node: Any, limits: Words) -> Any:
+    start, end = ([positive(word) for word in limits] + [None, None])[:2]
+    return node.read_log(start, end)
+
+
+@COMMANDS.read(
+    "GETDUMP [cursor] [count]", "0.1.0", "Returns keys and values as JSON, page by page.", most=2
+)
+def do_getdump(node: Any, words: Words) -> list[Any]:
+    """Returns the cursor to go on from ("0": done), and a JSON object."""
+    cursor = positive(words[1], "invalid cursor") if len(words) > 1 else 0
+    count = integer(words[2]) if len(words) > 2 else _PAGE_KEYS
+    if not 1 <= count <= _PAGE_KEYS_MAX:
+        raise CommandError(f"count must be 1 to {_PAGE_KEYS_MAX}")
+    store = node.store
+    after, keys = store.scans.keys(cursor, count)
+    page = {}
+    for key in keys:
+        value = store.find(key)
+        if value is not None:
+            page[str(key)] = freeze(value)[1]
+    return [str(after), json.dumps(page, default=repr)]
+
+
+def raft_info(node: Any) -> str:
+    """RAFT INFO: pyraft's INFO keys and ours, as one JSON object."""
+    facts = node.info_facts()
+    names = "nid addr role state term index commit_index last_index leader_nid leader_addr cluster"
+    shown = {name: facts.get(name) for name in names.split()}
+    shown["last_checkpoint"] = facts.get("snapshot_index", 0)
+    shown["peers"] = {
+        member["nid"]: {name: value for name, value in member.items() if name != "nid"}
+        for member in facts.get("members", [])
+        if member["nid"] != facts.get("nid")
+    }
+    shown["wal"] = facts.get("wal", {})
+    return json.dumps(shown, default=str)
+
+
+def _raft_node(node: Any, words: Words) -> Any:
+    name = option(words[2]) if len(words) > 2 else ""
+    if name == "ADD" and len(words) == 5:
+        return node.request_change("add", str(words[3]), str(words[4]))
+    if name == "ADD" and len(words) == 6:
+        if option(words[5]) != "OBSERVER":
+            raise syntax_error()
+        return node.request_change("observe", str(words[3]), str(words[4]))
+    if name in ("REMOVE", "PROMOTE", "DEMOTE") and len(words) == 4:
+        return node.request_change(name.lower(), str(words[3]), "")
+    raise arity_error("raft|node")
+
+
+@COMMANDS.local("RAFT subcommand [argument ...]", "0.1.0", "Looks after the cluster.")
+def do_raft(node: Any, words: Words) -> Any:
+    name, size = option(words[1]), len(words)
+    if name == "INFO" and size == 2:
+        return raft_info(node)
+    if name == "LOG" and size <= 4:
+        return _log(node, words[2:])
+    if name == "NODE":
+        return _raft_node(node, words)
+    if name == "SNAPSHOT" and size == 2:
+        return node.request_snapshot()
+    if name == "TRANSFER" and size <= 3:
+        return node.request_transfer(str(words[2]) if size == 3 else "")
+    if name == "SHUTDOWN" and size == 3 and option(words[2]) == "ALL":
+        return node.request_async("raft.shutdown")
+    if name == "HELP" and size == 2:
+        return [Status(line) for line in HELP]
+    if name in ("INFO", "LOG", "SNAPSHOT", "TRANSFER", "SHUTDOWN", "HELP"):
+        raise arity_error(f"raft|{name.lower()}")
+    raise subcommand_error("raft", words[1])

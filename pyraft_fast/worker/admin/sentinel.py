@@ -1,0 +1,259 @@
+"""SENTINEL: every node answers as a Sentinel would, so that such clients find the leader.
+
+The cluster is one master with its replicas, and every member is a Sentinel, too. Nothing is decided
+here: elections are Raft's. What clients hear when the leader changes is in
+`serving.clients.switching`.
+
+A leader that died is not named any more as soon as its link is down, before others are elected.
+Clients ask at that very moment, and some would try to reach a dead master for ever.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError, NoQuorum, RaftException
+from pyraft_fast.future import Future
+from pyraft_fast.protocol.replies import NIL_ARRAY, Map, Status
+from pyraft_fast.worker.admin.cluster import node_id
+from pyraft_fast.worker.admin.info import Facts, split_addr
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.words import Words, arity_error, integer, option, subcommand_error
+
+COMMANDS: Final = Commands("server")
+
+DOWN_MS: Final = 5000  # of silence: nodes tell each other something every second
+HELP: Final = (
+    "SENTINEL <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+    "CKQUORUM <master-name>",
+    "    Check whether a majority of nodes answers.",
+    "FAILOVER <master-name>",
+    "    Hand leadership to another node.",
+    "GET-MASTER-ADDR-BY-NAME <master-name>",
+    "    Return the ip and port number of the leader.",
+    "IS-MASTER-DOWN-BY-ADDR <ip> <port> <current-epoch> <runid>",
+    "    Check if the master specified by ip:port is down from this node's point of view.",
+    "MASTER <master-name>",
+    "    Show the state and info of the leader.",
+    "MASTERS",
+    "    The same in a list.",
+    "MYID",
+    "    Return the ID of this node.",
+    "PENDING-SCRIPTS",
+    "    Return nothing: there are no scripts.",
+    "REPLICAS <master-name>",
+    "    Show a list of the other nodes and their state.",
+    "SENTINELS <master-name>",
+    "    Show a list of the nodes to ask beside this one.",
+    "HELP",
+    "    Prints this help.",
+)
+
+Member = dict[str, Any]
+
+
+def is_down(facts: Facts, member: Member) -> bool:
+    """Whether a member is silent, as far as this node can tell."""
+    if member["nid"] == facts.get("nid"):
+        return False
+    return not 0 <= int(member.get("contact_ms", 0)) <= DOWN_MS
+
+
+def _others(facts: Facts, nid: str) -> list[Member]:
+    return [member for member in facts.get("members", []) if member["nid"] != nid]
+
+
+def _leader(facts: Facts) -> Member | None:
+    """The leader as a member; None where this node knows of none."""
+    nid, addr = facts.get("leader_nid"), facts.get("leader_addr")
+    if not nid or not addr:
+        return None
+    members: list[Member] = facts.get("members", [])
+    known = next((one for one in members if one["nid"] == nid), {})
+    return {**known, "nid": nid, "addr": addr}
+
+
+def _instance(facts: Facts, member: Member, name: str, flag: str) -> dict[str, Any]:
+    """The fields that masters, replicas and Sentinels have in common."""
+    host, port = split_addr(member["addr"])
+    silent_ms = max(0, int(member.get("contact_ms", 0)))
+    return {
+        "name": name,
+        "ip": host,
+        "port": str(port),
+        "runid": node_id(member["nid"]),
+        "flags": f"s_down,{flag},disconnected" if is_down(facts, member) else flag,
+        "link-pending-commands": "0",
+        "link-refcount": "1",
+        "last-ping-sent": "0",
+        "last-ok-ping-reply": str(silent_ms),
+        "last-ping-reply": str(silent_ms),
+        "down-after-milliseconds": str(DOWN_MS),
+    }
+
+
+def _master(node: Any, facts: Facts) -> Map:
+    leader = _leader(facts)
+    name = node.settings.sentinel_name
+    # Without a leader clients are to ask elsewhere, or again.
+    shown = leader or {"nid": facts.get("nid", ""), "addr": facts.get("addr", "")}
+    found = _instance(facts, shown, name, "master")
+    if leader is None:
+        found["flags"] = "s_down,o_down,master,disconnected"
+    voters = facts.get("voters") or [shown["nid"]]
+    return Map(
+        found
+        | {
+            "info-refresh": "0",
+            "role-reported": "master",
+            "role-reported-time": "0",
+            "config-epoch": str(facts.get("term", 0)),
+            "num-slaves": str(len(_others(facts, shown["nid"]))),
+            "num-other-sentinels": str(len(_others(facts, facts.get("nid", "")))),
+            "quorum": str(len(voters) // 2 + 1),
+            "failover-timeout": "180000",
+            "parallel-syncs": "1",
+        }
+    )
+
+
+def _masters(node: Any, facts: Facts, words: Words) -> list[Map]:
+    return [_master(node, facts)]
+
+
+def _one_master(node: Any, facts: Facts, words: Words) -> Map:
+    _check_name(node, words)
+    return _master(node, facts)
+
+
+def _check_name(node: Any, words: Words) -> None:
+    if str(words[2]) != node.settings.sentinel_name:
+        raise CommandError("No such master with that name")
+
+
+def _address(node: Any, facts: Facts, words: Words) -> Any:
+    leader = _leader(facts)
+    if leader is None or str(words[2]) != node.settings.sentinel_name:
+        return NIL_ARRAY
+    host, port = split_addr(leader["addr"])
+    return [host, str(port)]
+
+
+def _replicas(node: Any, facts: Facts, words: Words) -> list[Map]:
+    _check_name(node, words)
+    leader = _leader(facts) or {"nid": "", "addr": ""}
+    host, port = split_addr(leader["addr"])
+    found = []
+    for member in _others(facts, leader["nid"]):
+        shown = _instance(facts, member, member["addr"], "slave")
+        shown |= {
+            "info-refresh": "0",
+            "role-reported": "slave",
+            "role-reported-time": "0",
+            "master-link-down-time": "0",
+            "master-link-status": "ok" if leader["nid"] else "err",
+            "master-host": host or "?",
+            "master-port": str(port),
+            "slave-priority": "100",
+            "slave-repl-offset": str(member.get("match", facts.get("index", 0))),
+            "replica-announced": "1",
+        }
+        found.append(Map(shown))
+    return found
+
+
+def _sentinels(node: Any, facts: Facts, words: Words) -> list[Map]:
+    _check_name(node, words)
+    found = []
+    for member in _others(facts, facts.get("nid", "")):
+        shown = _instance(facts, member, node_id(member["nid"]), "sentinel")
+        shown |= {"last-hello-message": "0", "voted-leader": "?", "voted-leader-epoch": "0"}
+        found.append(Map(shown))
+    return found
+
+
+def _check_quorum(node: Any, facts: Facts, words: Words) -> Status:
+    _check_name(node, words)
+    voters = [one for one in facts.get("members", []) if one["nid"] in facts.get("voters", [])]
+    usable = sum(not is_down(facts, one) for one in voters)
+    if usable <= len(voters) // 2:
+        raise NoQuorum(
+            f"{usable} usable Sentinels. Not enough available Sentinels to reach the majority and "
+            "authorize a failover"
+        )
+    return Status(f"OK {usable} usable Sentinels. Quorum and failover authorization can be reached")
+
+
+def _is_down_by_address(node: Any, facts: Facts, words: Words) -> list[Any]:
+    """Real Sentinels ask this of each other, and for votes. This one has none to give."""
+    port = integer(words[3])
+    integer(words[4])
+    leader = _leader(facts)
+    is_leader = leader is not None and split_addr(leader["addr"]) == (str(words[2]), port)
+    return [int(is_leader and leader is not None and is_down(facts, leader)), "*", 0]
+
+
+def _fail_over(node: Any, facts: Facts, words: Words) -> Any:
+    _check_name(node, words)
+    return node.request_transfer("")
+
+
+SUBCOMMANDS: Final[dict[str, tuple[Callable[[Any, Facts, Words], Any], int]]] = {
+    "CKQUORUM": (_check_quorum, 3),
+    "FAILOVER": (_fail_over, 3),
+    "GET-MASTER-ADDR-BY-NAME": (_address, 3),
+    "HELP": (lambda node, facts, words: [Status(line) for line in HELP], 2),
+    "IS-MASTER-DOWN-BY-ADDR": (_is_down_by_address, 6),
+    "MASTER": (_one_master, 3),
+    "MASTERS": (_masters, 2),
+    "MYID": (lambda node, facts, words: node_id(node.nid), 2),
+    "PENDING-SCRIPTS": (lambda node, facts, words: [], 2),
+    "REPLICAS": (_replicas, 3),
+    "SENTINELS": (_sentinels, 3),
+    "SLAVES": (_replicas, 3),
+}
+# What a Sentinel has beside these is about settings that this cluster has elsewhere, or not at all.
+ELSEWHERE: Final = (
+    "CONFIG", "DEBUG", "FLUSHCONFIG", "INFO-CACHE", "MONITOR", "REMOVE", "RESET", "SET",
+    "SIMULATE-FAILURE",
+)  # fmt: skip
+
+
+@COMMANDS.local(
+    "SENTINEL [subcommand] [argument ...]", "2.8.4", "Tells clients of Sentinel who leads."
+)
+def do_sentinel(node: Any, words: Words) -> Any:
+    if len(words) < 2:
+        raise arity_error("sentinel")
+    name = option(words[1])
+    if name in ELSEWHERE:
+        raise CommandError(
+            f"SENTINEL {name} does not exist here: the cluster knows its members by itself, see "
+            "RAFT HELP and CONFIG"
+        )
+    found = SUBCOMMANDS.get(name)
+    if found is None:
+        raise subcommand_error("sentinel", words[1])
+    function, size = found
+    if len(words) != size:
+        raise arity_error(f"sentinel|{name.lower()}")
+    answer = Future(words)
+
+    def tell(asked: Future) -> None:
+        try:
+            answer.set(function(node, _news(node.info_facts(), asked.value), words))
+        except RaftException as error:
+            answer.set(error)
+
+    node.request_status().add_done_callback(tell)
+    return answer
+
+
+def _news(facts: Facts, status: Any) -> Facts:
+    """The facts with the leader as consensus knows it now, which may know of none."""
+    if not isinstance(status, dict):
+        return {**facts, "leader_nid": "", "leader_addr": ""}
+    nid, addr = status.get("leader", ""), status.get("leader_addr", "")
+    is_gone = any(one["nid"] == nid and not one["up"] for one in status.get("peers", []))
+    return {**facts, "leader_nid": "" if is_gone else nid, "leader_addr": "" if is_gone else addr}

@@ -1,0 +1,1 @@
+"""Redis' commands on data, one module for each data type."""

@@ -1,0 +1,326 @@
+"""Strings as bits: single bits, counts, operations on whole strings, and integers of any width.
+
+Bit 0 is the highest of the first byte. What these commands write is kept as `bytes`: to decode a
+bitmap and to encode it again would cost far more than the change of a bit.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast.errors import CommandError
+from pyraft_fast.limits import BULK_BYTES_MAX
+from pyraft_fast.worker.commands.strings import shown
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.records import Commands, Keys
+from pyraft_fast.worker.words import Words, integer, option, raw, syntax_error
+
+COMMANDS: Final = Commands("bitmap")
+
+_NOT_OFFSET: Final = "bit offset is not an integer or out of range"
+_NOT_BIT: Final = "bit is not an integer or out of range"
+_NOT_TYPE: Final = (
+    "Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is."
+)
+_COUNTED_AT: Final = 2  # where the range of BITCOUNT begins
+_FIELD_BYTES_MAX: Final = 9  # that 64 bits may touch
+_INVERTED: Final = bytes(255 - byte for byte in range(256))
+
+
+def bytes_of(value: Any) -> bytes:
+    """A stored string as bytes, b"" for a missing key. Raises WrongType."""
+    if type(value) is bytes:
+        return value
+    return b"" if value is None else raw(shown(value))
+
+
+def _bit_offset(word: Any, width: int = 0) -> int:
+    """Where a bit is; `#3` is the fourth integer of `width` bits, if there is a width."""
+    is_place = width > 0 and str(word).startswith("#")
+    offset = integer(word[1:] if is_place else word, _NOT_OFFSET)
+    offset *= width if is_place else 1
+    if offset < 0 or offset >> 3 >= BULK_BYTES_MAX:
+        raise CommandError(_NOT_OFFSET)
+    return offset
+
+
+@COMMANDS.write(
+    "SETBIT key offset value", "2.2.0", "Sets a bit and returns the old one.", level=2, access="RW"
+)
+def do_setbit(node: Any, words: Words) -> int:
+    store: Store = node.store
+    key = words[1]
+    offset = _bit_offset(words[2])
+    bit = integer(words[3], _NOT_BIT)
+    if bit not in (0, 1):
+        raise CommandError(_NOT_BIT)
+    old = store.find_for_write(key)
+    data = bytes_of(old)
+    place, mask = offset >> 3, 0x80 >> (offset & 7)
+    before = data[place] if place < len(data) else 0
+    was = 1 if before & mask else 0
+    if place >= len(data):
+        gap = bytes(place - len(data))
+        store.data.keep(key, b"".join((data, gap, bytes((mask if bit else 0,)))))
+    elif was != bit:
+        view = memoryview(data)
+        changed = bytes((before ^ mask,))
+        store.data.keep(key, b"".join((view[:place], changed, view[place + 1 :])))
+    elif type(old) is not bytes:
+        store.data.keep(key, data)  # quicker from here on
+    return was
+
+
+@COMMANDS.read("GETBIT key offset", "2.2.0", "Returns a bit.")
+def do_getbit(node: Any, words: Words) -> int:
+    offset = _bit_offset(words[2])
+    data = bytes_of(node.store.find(words[1]))
+    place = offset >> 3
+    return data[place] >> (7 - (offset & 7)) & 1 if place < len(data) else 0
+
+
+class _Span(NamedTuple):
+    """Bits from `start` to before `stop`."""
+
+    start: int
+    stop: int
+
+
+def _span(words: Words, at: int, size: int) -> _Span:
+    """The range that begins at word `at`, of a string of `size` bytes: start, end, unit."""
+    unit = 8
+    first = integer(words[at])
+    if len(words) > at + 2:
+        name = option(words[at + 2])
+        if name not in ("BIT", "BYTE") or len(words) > at + 3:
+            raise syntax_error()
+        unit = 1 if name == "BIT" else 8
+    total = size * 8 // unit
+    last = integer(words[at + 1]) if len(words) > at + 1 else total - 1
+    if at == _COUNTED_AT and first < 0 and last < 0 and first > last:
+        return _Span(0, 0)  # where BITPOS still looks at the first byte
+    first = max(0, first + total) if first < 0 else first
+    last = max(0, last + total) if last < 0 else last
+    last = min(last, total - 1)
+    return _Span(first * unit, (last + 1) * unit) if first <= last else _Span(0, 0)
+
+
+def _number(data: bytes, span: _Span) -> int:
+    """The bits of a span as one integer."""
+    part = data[span.start >> 3 : (span.stop + 7) >> 3]
+    value = int.from_bytes(part, "big") >> (-span.stop & 7)
+    return value & ((1 << (span.stop - span.start)) - 1) if span.start & 7 else value
+
+
+@COMMANDS.read("BITCOUNT key [start end] [BYTE|BIT]", "2.6.0", "Counts the bits that are set.")
+def do_bitcount(node: Any, words: Words) -> int:
+    value = node.store.find(words[1])
+    if value is None:
+        return 0
+    data = bytes_of(value)
+    if len(words) == 3:
+        raise syntax_error()
+    span = _span(words, _COUNTED_AT, len(data)) if len(words) > 3 else _Span(0, 8 * len(data))
+    return _number(data, span).bit_count()
+
+
+@COMMANDS.read("BITPOS key bit [start] [end] [BYTE|BIT]", "2.8.7", "Finds the first bit like it.")
+def do_bitpos(node: Any, words: Words) -> int:
+    bit = integer(words[2])
+    if bit not in (0, 1):
+        raise CommandError("The bit argument must be 1 or 0.")
+    value = node.store.find(words[1])
+    if value is None:
+        return -1 if bit else 0
+    data = bytes_of(value)
+    span = _span(words, 3, len(data)) if len(words) > 3 else _Span(0, 8 * len(data))
+    size = span.stop - span.start
+    if not size:
+        return -1
+    wanted = _number(data, span)
+    if not bit:
+        wanted ^= (1 << size) - 1
+    if wanted:
+        return span.stop - wanted.bit_length()
+    return -1 if bit or len(words) > 4 else span.stop  # behind the end there are zeros
+
+
+def _xor_keys(keys: Words) -> list[Any]:
+    """Those that do not cancel themselves out."""
+    odd: dict[Any, bool] = {}
+    for key in keys:
+        odd[key] = not odd.get(key, False)
+    return [key for key, counts in odd.items() if counts]
+
+
+@COMMANDS.write(
+    "BITOP <AND|OR|XOR|NOT> destination key ...",
+    "2.6.0",
+    "Stores an operation on the bits of strings.",
+    keys=Keys(2, -1, 1),
+    level=2,
+    access="W R",
+)
+def do_bitop(node: Any, words: Words) -> int:
+    store: Store = node.store
+    name, target, keys = option(words[1]), words[2], words[3:]
+    if name not in ("AND", "OR", "XOR", "NOT"):
+        raise syntax_error()
+    if name == "NOT" and len(keys) > 1:
+        raise CommandError("BITOP NOT must be called with a single source key.")
+    known = {key: bytes_of(store.find_for_write(key)) for key in dict.fromkeys(keys)}
+    size = max(map(len, known.values()))
+    if not size:
+        store.delete(target)
+        return 0
+    if name == "NOT":
+        result = known[keys[0]].translate(_INVERTED)
+    else:
+        sources = [known[key] for key in (_xor_keys(keys) if name == "XOR" else known)]
+        result = _combined(name, sources).to_bytes(size, "little")
+    store.put(target, result)
+    return size
+
+
+def _combined(name: str, sources: list[bytes]) -> int:
+    """From the shortest to the longest, so that the work is in proportion to their bytes."""
+    sources.sort(key=len)
+    total = int.from_bytes(sources[0], "little") if sources else 0
+    for source in sources[1:]:
+        number = int.from_bytes(source, "little")
+        if name == "AND":
+            total &= number
+        elif name == "OR":
+            total |= number
+        else:
+            total ^= number
+    return total
+
+
+class _Step(NamedTuple):
+    """One GET, SET or INCRBY of BITFIELD."""
+
+    name: str
+    signed: bool
+    width: int
+    offset: int
+    value: int
+    overflow: str
+
+
+def _read_type(word: Any) -> tuple[bool, int]:
+    text = str(word)
+    width = integer(text[1:], _NOT_TYPE)
+    if text[:1] not in ("i", "u") or not 1 <= width <= (64 if text[0] == "i" else 63):
+        raise CommandError(_NOT_TYPE)
+    return text[0] == "i", width
+
+
+def _read_steps(words: Words) -> list[_Step]:
+    steps: list[_Step] = []
+    overflow = "WRAP"
+    at = 2
+    while at < len(words):
+        name, left = option(words[at]), len(words) - at - 1
+        if name == "OVERFLOW" and left >= 1:
+            overflow = option(words[at + 1])
+            if overflow not in ("WRAP", "SAT", "FAIL"):
+                raise CommandError("Invalid OVERFLOW type specified")
+            at += 2
+            continue
+        if not ((name == "GET" and left >= 2) or (name in ("SET", "INCRBY") and left >= 3)):
+            raise syntax_error()
+        signed, width = _read_type(words[at + 1])
+        offset = _bit_offset(words[at + 2], width)
+        value = 0 if name == "GET" else integer(words[at + 3])
+        steps.append(_Step(name, signed, width, offset, value, overflow))
+        at += 3 if name == "GET" else 4
+    return steps
+
+
+def _get(data: bytes | bytearray, step: _Step) -> int:
+    """The integer that a step is about; what lies behind the end is zero."""
+    first = step.offset >> 3
+    part = bytes(data[first : first + _FIELD_BYTES_MAX]).ljust(_FIELD_BYTES_MAX, b"\0")
+    shift = 8 * _FIELD_BYTES_MAX - (step.offset & 7) - step.width
+    value = int.from_bytes(part, "big") >> shift & ((1 << step.width) - 1)
+    return value - (1 << step.width) if step.signed and value >> (step.width - 1) else value
+
+
+def _set(data: bytearray, step: _Step, value: int) -> None:
+    """Put an integer where there is room for it."""
+    first, last = step.offset >> 3, (step.offset + step.width - 1) >> 3
+    shift = -(step.offset + step.width) & 7
+    mask = (1 << step.width) - 1
+    old = int.from_bytes(data[first : last + 1], "big")
+    new = (old & ~(mask << shift)) | ((value & mask) << shift)
+    data[first : last + 1] = new.to_bytes(last + 1 - first, "big")
+
+
+def _fitted(step: _Step, value: int) -> int | None:
+    """What of `value` goes into the width of a step; None if it fails."""
+    low = -(1 << (step.width - 1)) if step.signed else 0
+    high = low + (1 << step.width) - 1
+    if low <= value <= high:
+        return value
+    if step.overflow == "WRAP":
+        return (value - low) % (1 << step.width) + low
+    if step.overflow == "FAIL":
+        return None
+    return low if value < low else high
+
+
+def _change(data: bytearray, step: _Step) -> int | None:
+    """Do a step and return its answer."""
+    old = _get(data, step)
+    if step.name == "GET":
+        return old
+    wanted = step.value + (old if step.name == "INCRBY" else 0)
+    if step.name == "SET" and not step.signed:
+        wanted %= 1 << 64  # -1 is the highest there is
+    value = _fitted(step, wanted)
+    if value is None:
+        return None
+    _set(data, step, value)
+    return value if step.name == "INCRBY" else old
+
+
+def _only_reads(node: Any, words: Words) -> Any:
+    """BITFIELD with GET alone changes nothing."""
+    steps = _read_steps(words)
+    if any(step.name != "GET" for step in steps):
+        return NotImplemented
+    data = bytes_of(node.store.find(words[1]))
+    return [_get(data, step) for step in steps]
+
+
+@COMMANDS.write(
+    "BITFIELD key [GET encoding offset] [OVERFLOW <WRAP|SAT|FAIL>] [SET encoding offset value] "
+    "[INCRBY encoding offset increment]",
+    "3.2.0",
+    "Reads and changes integers in a string.",
+    level=2,
+    idle=_only_reads,
+    access="RW",
+)
+def do_bitfield(node: Any, words: Words) -> Any:
+    answer = _only_reads(node, words)
+    if answer is not NotImplemented:
+        return answer
+    store: Store = node.store
+    steps = _read_steps(words)
+    old = store.find_for_write(words[1])
+    data = bytearray(bytes_of(old))
+    size = max((s.offset + s.width + 7) >> 3 for s in steps if s.name != "GET")
+    data.extend(bytes(max(0, size - len(data))))
+    answers = [_change(data, step) for step in steps]
+    store.data.keep(words[1], bytes(data))
+    return answers
+
+
+@COMMANDS.read("BITFIELD_RO key [GET encoding offset ...]", "6.0.0", "Reads integers in a string.")
+def do_bitfield_ro(node: Any, words: Words) -> Any:
+    answer = _only_reads(node, words)
+    if answer is NotImplemented:
+        raise CommandError("BITFIELD_RO only supports the GET subcommand")
+    return answer

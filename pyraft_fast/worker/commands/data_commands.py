@@ -1,0 +1,35 @@
+"""Every module of this folder with commands that work on keys; what scripts may call."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pyraft_fast.worker.commands import (
+    bits,
+    dumping,
+    expiry,
+    geo,
+    hashes,
+    hyperloglog,
+    keys,
+    lists,
+    popping,
+    sets,
+    sorting,
+    stream_groups,
+    stream_info,
+    stream_reads,
+    streams,
+    strings,
+    subsequence,
+    tree,
+    zcombine,
+    zrange,
+    zsets,
+)
+
+MODULES: Final = (
+    strings, bits, keys, dumping, expiry, hashes, lists, sets, zsets, zrange, zcombine, popping,
+    tree, subsequence, sorting, hyperloglog, geo, streams, stream_groups,
+    stream_reads, stream_info,
+)  # fmt: skip

@@ -1,0 +1,115 @@
+"""DUMP and RESTORE: values in Redis' own format (`rdb`), so that its tools can move keys both ways.
+
+RESTORE carries the payload through the log, and each node makes the same value of it.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast.errors import BadPayload, BusyKey, CommandError, WrongType
+from pyraft_fast.protocol.replies import Status
+from pyraft_fast.rdb.payload import dump_value, restore_value
+from pyraft_fast.rdb.values import HASH, LIST, SET, SORTED_SET, STREAM, STRING, Value
+from pyraft_fast.worker.commands.keys import type_name
+from pyraft_fast.worker.commands.strings import shown
+from pyraft_fast.worker.data import codes
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.types import TreeNode
+from pyraft_fast.worker.words import Words, integer, option, raw, syntax_error
+
+COMMANDS: Final = Commands("generic")
+
+CODES: Final = {
+    STRING: codes.PLAIN, LIST: codes.LIST, HASH: codes.HASH, SET: codes.SET,
+    SORTED_SET: codes.SORTED_SET, STREAM: codes.STREAM,
+}  # fmt: skip
+FREQUENCY_MAX: Final = 255
+
+
+def value_of(code: int, plain: Any) -> Value:
+    """What `codes.freeze` made of a value, as `rdb` takes it. Raises CommandError."""
+    try:
+        if code == codes.HASH:
+            return HASH, {shown(field): shown(text) for field, text in plain.items()}
+        if code in (codes.LIST, codes.SET) or (type(plain) is list and code == codes.PLAIN):
+            return SET if code == codes.SET else LIST, [shown(item) for item in plain]
+        if code == codes.PLAIN:
+            return STRING, shown(plain)
+    except WrongType:
+        raise CommandError("it holds what only programs of this node can read") from None
+    if code == codes.SORTED_SET:
+        return SORTED_SET, plain
+    if code == codes.STREAM:
+        return STREAM, plain
+    raise CommandError("it is of a type that Redis does not have")
+
+
+@COMMANDS.read("DUMP key", "2.6.0", "Returns a value as Redis writes it; RESTORE takes it.")
+def do_dump(node: Any, words: Words) -> bytes | None:
+    store: Store = node.store
+    value = store.find(words[1])
+    if value is None:
+        return None
+    try:
+        if isinstance(value, TreeNode):
+            raise CommandError("Redis has no trees")
+        return dump_value(value_of(*codes.freeze(value)), store.shift_ms)
+    except CommandError as error:
+        raise CommandError(f"this {type_name(value)} cannot be dumped: {error}") from None
+
+
+RESTORE_WORDS: Final = (
+    "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"
+)
+
+
+@COMMANDS.write(
+    f"RESTORE-ASKING {RESTORE_WORDS}", "3.0.0", "As RESTORE; nodes of a cluster send it.", level=2
+)
+@COMMANDS.write(
+    f"RESTORE {RESTORE_WORDS}", "2.6.0", "Sets a key to a value that DUMP gave.", level=2
+)
+def do_restore(node: Any, words: Words) -> Status:
+    store: Store = node.store
+    key = words[1]
+    options = _options(words)
+    if "REPLACE" not in options and store.find_for_write(key) is not None:
+        raise BusyKey("Target key name already exists.")
+    ttl_ms = integer(words[2])
+    if ttl_ms < 0:
+        raise CommandError("Invalid TTL value, must be >= 0")
+    try:
+        kind, plain = restore_value(raw(str(words[3])), store.shift_ms)
+    except BadPayload:
+        raise CommandError("Bad data format") from None
+    deadline = -ttl_ms if "ABSTTL" in options else store.now_ms + ttl_ms
+    if ttl_ms and store.is_due(deadline):
+        store.delete(key)
+        return Status("OK")
+    store.put(key, codes.thaw(CODES[kind], plain))
+    if ttl_ms:
+        store.set_deadline(key, deadline)
+    return Status("OK")
+
+
+def _options(words: Words) -> set[str]:
+    """The options that are there. How long a key was idle, and how often used, nobody asks here."""
+    found: set[str] = set()
+    at = 4
+    while at < len(words):
+        name = option(words[at])
+        other = {"IDLETIME": "FREQ", "FREQ": "IDLETIME"}.get(name, "")
+        if other and at + 1 < len(words) and other not in found:
+            at += 1
+            value = integer(words[at])
+            if name == "IDLETIME" and value < 0:
+                raise CommandError("Invalid IDLETIME value, must be >= 0")
+            if name == "FREQ" and not 0 <= value <= FREQUENCY_MAX:
+                raise CommandError("Invalid FREQ value, must be >= 0 and <= 255")
+        elif name not in ("REPLACE", "ABSTTL"):
+            raise syntax_error()
+        found.add(name)
+        at += 1
+    return found

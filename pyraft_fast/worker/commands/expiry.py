@@ -1,0 +1,151 @@
+"""Commands about the end of keys. What a deadline is, and by which clock it ends: see `store`.
+
+"Now" is the time of the log entry for writes and the time of the read index for reads. A
+deadline that is not in the future removes the key at once, on every node alike.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.words import INT64_MAX, INT64_MIN, Words, cited, integer, is_int64, option
+
+COMMANDS: Final = Commands("generic")
+
+
+def deadline_of(store: Store, word: Any, unit: str, name: str) -> int:
+    """The deadline that `word` in `unit` (EX, PX, EXAT, PXAT) stands for; it must be positive.
+
+    Raises CommandError naming the command `name`.
+    """
+    value = integer(word)
+    if value <= 0 or (unit in ("EX", "EXAT") and value > INT64_MAX // 1000):
+        raise _invalid(name)
+    return _absolute(store, value, unit, name)
+
+
+def _invalid(name: str) -> CommandError:
+    return CommandError(f"invalid expire time in '{name}' command")
+
+
+def _absolute(store: Store, value: int, unit: str, name: str) -> int:
+    if unit in ("EX", "EXAT"):
+        value *= 1000
+    if unit in ("EX", "PX"):
+        value += store.now_ms
+    if value == INT64_MIN or not is_int64(value):
+        raise _invalid(name)
+    return -value if unit in ("EXAT", "PXAT") and store.level > 1 else value
+
+
+def _expire(node: Any, words: Words, unit: str, name: str) -> int:
+    store: Store = node.store
+    key = words[1]
+    conditions = _conditions(words) if len(words) > 3 else None
+    deadline = _absolute(store, integer(words[2]), unit, name)
+    if conditions and not _allow(conditions, store, key, deadline):
+        return 0
+    return int(store.expire(key, deadline))
+
+
+def _allow(conditions: set[str], store: Store, key: str, deadline: int) -> bool:
+    """Whether a key, if it is there, may get a deadline in place of its current one."""
+    if store.find_for_write(key) is None:
+        return False
+    current = store.deadlines.get(key)
+    if current is None:
+        return "XX" not in conditions and "GT" not in conditions
+    if "NX" in conditions:
+        return False
+    left, left_now = store.left_ms(deadline), store.left_ms(current)
+    return not (
+        ("GT" in conditions and left <= left_now) or ("LT" in conditions and left >= left_now)
+    )
+
+
+def _conditions(words: Words) -> set[str]:
+    conditions: set[str] = set()
+    for word in words[3:]:
+        condition = option(word)
+        if condition not in ("NX", "XX", "GT", "LT"):
+            raise CommandError(f"Unsupported option {cited(word)}")
+        conditions.add(condition)
+    if "NX" in conditions and len(conditions) > 1:
+        raise CommandError("NX and XX, GT or LT options at the same time are not compatible")
+    if "GT" in conditions and "LT" in conditions:
+        raise CommandError("GT and LT options at the same time are not compatible")
+    return conditions
+
+
+@COMMANDS.write(
+    "EXPIRE key seconds [NX|XX|GT|LT]", "1.0.0", "Lets a key end after seconds.", grows=False
+)
+def do_expire(node: Any, words: Words) -> int:
+    return _expire(node, words, "EX", "expire")
+
+
+@COMMANDS.write(
+    "PEXPIRE key milliseconds [NX|XX|GT|LT]",
+    "2.6.0",
+    "Lets a key end after milliseconds.",
+    grows=False,
+)
+def do_pexpire(node: Any, words: Words) -> int:
+    return _expire(node, words, "PX", "pexpire")
+
+
+@COMMANDS.write(
+    "EXPIREAT key unix-time [NX|XX|GT|LT]", "1.2.0", "Lets a key end at a time.", grows=False
+)
+def do_expireat(node: Any, words: Words) -> int:
+    return _expire(node, words, "EXAT", "expireat")
+
+
+@COMMANDS.write(
+    "PEXPIREAT key ms-time [NX|XX|GT|LT]", "2.6.0", "Lets a key end at a time.", grows=False
+)
+def do_pexpireat(node: Any, words: Words) -> int:
+    return _expire(node, words, "PXAT", "pexpireat")
+
+
+def _end(store: Any, key: Any, shown: Callable[[int], int]) -> int:
+    """What `shown` makes of a key's deadline; -1 without a deadline, -2 without a key."""
+    if store.find(key) is None:
+        return -2
+    deadline = store.deadlines.get(key)
+    return -1 if deadline is None else shown(deadline)
+
+
+@COMMANDS.read("TTL key", "1.0.0", "Seconds until a key ends.")
+def do_ttl(node: Any, words: Words) -> int:
+    left = _end(node.store, words[1], node.store.left_ms)
+    return left if left < 0 else (left + 500) // 1000
+
+
+@COMMANDS.read("PTTL key", "2.6.0", "Milliseconds until a key ends.")
+def do_pttl(node: Any, words: Words) -> int:
+    return _end(node.store, words[1], node.store.left_ms)
+
+
+@COMMANDS.read("EXPIRETIME key", "7.0.0", "When a key ends, in seconds.")
+def do_expiretime(node: Any, words: Words) -> int:
+    date = _end(node.store, words[1], node.store.date_ms)
+    return date if date < 0 else (date + 500) // 1000
+
+
+@COMMANDS.read("PEXPIRETIME key", "7.0.0", "When a key ends, in milliseconds.")
+def do_pexpiretime(node: Any, words: Words) -> int:
+    return _end(node.store, words[1], node.store.date_ms)
+
+
+@COMMANDS.write("PERSIST key", "2.2.0", "Takes a key's end away.", grows=False)
+def do_persist(node: Any, words: Words) -> int:
+    store, key = node.store, words[1]
+    if store.find_for_write(key) is None or key not in store.deadlines:
+        return 0
+    store.clear_ttl(key)
+    return 1

@@ -1,0 +1,246 @@
+"""FUNCTION and FCALL: libraries of functions in Lua, which run as scripts do.
+
+A library is loaded anew for each call. In Redis its variables live on; here a node that was started
+in between would not have them.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError, NotBusy, RaftException
+from pyraft_fast.protocol.replies import Map, Status
+from pyraft_fast.rdb.payload import dump_libraries, restore_libraries
+from pyraft_fast.worker import growth
+from pyraft_fast.worker.commands.scripts import run, sha_of
+from pyraft_fast.worker.data.libraries import Function, Libraries, Library
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.types import RedisSet
+from pyraft_fast.worker.words import (
+    Words,
+    arity_error,
+    cited,
+    glob,
+    integer,
+    option,
+    raw,
+    subcommand_error,
+    text,
+)
+
+COMMANDS: Final = Commands("scripting")
+NAME: Final = re.compile(r"[A-Za-z0-9_]+")
+HELP: Final = """\
+FUNCTION <subcommand> [<arg> [value] [opt] ...]. Subcommands are:
+LOAD [REPLACE] <FUNCTION CODE>
+    Create a new library with the given library name and code.
+DELETE <LIBRARY NAME>
+    Delete the given library.
+LIST [LIBRARYNAME PATTERN] [WITHCODE]
+    Return all libraries, or those whose name matches, with their functions.
+STATS
+    Return how many libraries and functions there are.
+KILL
+    Kill the current running function.
+FLUSH [ASYNC|SYNC]
+    Delete all the libraries.
+DUMP
+    Return a serialized payload of all libraries, which RESTORE takes.
+RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]
+    Restore libraries: in place of all others, beside them (the default), or also in place of
+    those with the same names.
+HELP
+    Prints this help."""
+# Fewest and most words of each subcommand
+ARITY: Final = {
+    "LOAD": (3, 4), "DELETE": (3, 3), "FLUSH": (2, 3), "LIST": (2, 5), "STATS": (2, 2),
+    "DUMP": (2, 2), "RESTORE": (3, 4), "KILL": (2, 2), "HELP": (2, 2),
+}  # fmt: skip
+
+
+def _read_code(node: Any, code: str) -> Library:
+    """A library, as its first line and its own code say. Raises CommandError."""
+    first, is_more, _ = code.partition("\n")
+    if not code.startswith("#!"):
+        raise CommandError("Missing library metadata")
+    if not is_more:
+        raise CommandError("Invalid library metadata")
+    engine, _, options = first[2:].partition(" ")
+    if engine.lower() != "lua" and (engine or options):
+        raise CommandError(f"Engine '{engine:.128}' not found")
+    name: str | None = None
+    for part in options.split():
+        field, _, value = part.partition("=")
+        if field.lower() != "name":
+            raise CommandError(f"Invalid metadata value given: {part:.128}")
+        if name is not None:
+            raise CommandError("Invalid metadata value, name argument was given multiple times")
+        name = value[1:-1] if value[:1] in ("'", '"') and value[-1:] == value[:1] else value
+    if name is None:
+        raise CommandError("Library name was not given")
+    if not NAME.fullmatch(name):
+        raise CommandError(
+            "Library names can only contain letters, numbers, or underscores(_) and must be at "
+            "least one character long"
+        )
+    return Library(name, code, _functions_of(node, code))
+
+
+def _run(node: Any, code: str, function: str, count: int, words: Words, may_write: bool) -> Any:
+    """Run a function, or none to see what a library has; its first line stays as an empty one."""
+    sha, text = "library:" + sha_of(code), code[code.index("\n") :]
+    return run(node, sha, text, count, words, may_write, function)
+
+
+def _functions_of(node: Any, code: str) -> tuple[Function, ...]:
+    """What a library registers when it is loaded."""
+    try:
+        found = _run(node, code, "", 0, ["function", "", "0"], may_write=False)
+    except RaftException as error:
+        if str(error).startswith("Error compiling"):
+            raise
+        said = error.wire().partition(" script: ")[0]
+        raise CommandError(f"Error registering functions: {said}") from None
+    if not found:
+        raise CommandError("No functions registered")
+    return tuple(Function(name, said, tuple(flags)) for name, said, flags in found)
+
+
+def _looks(node: Any, words: Words) -> Any:
+    """What subcommands answer that change nothing; NotImplemented for others."""
+    name, count = option(words[1]), len(words)
+    if name not in ARITY:
+        raise subcommand_error("function", words[1])
+    least, most = ARITY[name]
+    if count < least:
+        raise arity_error(f"function|{name.lower()}")
+    if count > most and name not in ("LOAD", "LIST"):
+        raise arity_error(f"function|{name.lower()}")
+    libraries: Libraries = node.store.libraries
+    if name == "LIST":
+        return _list(libraries, words)
+    if name == "STATS":
+        counts = {
+            "libraries_count": len(libraries.known),
+            "functions_count": sum(len(one.functions) for one in libraries.known.values()),
+        }
+        return Map({"running_script": None, "engines": Map({"LUA": Map(counts)})})
+    if name == "DUMP":
+        return dump_libraries(raw(one.code) for one in libraries.known.values())
+    if name == "KILL":
+        raise NotBusy("No scripts in execution right now.")
+    if name == "HELP":
+        return [Status(line) for line in HELP.splitlines()]
+    return NotImplemented
+
+
+def _list(libraries: Libraries, words: Words) -> list[Map]:
+    pattern: str | None = None
+    has_code = False
+    options = iter(words[2:])
+    for word in options:
+        if option(word) == "WITHCODE" and not has_code:
+            has_code = True
+        elif option(word) == "LIBRARYNAME" and pattern is None:
+            pattern = next(options, None)
+            if pattern is None:
+                raise CommandError("library name argument was not given")
+        else:
+            raise CommandError(f"Unknown argument {cited(word):.128}")
+    fits = glob("*" if pattern is None else str(pattern))
+    return [_shown(one, has_code) for one in libraries.known.values() if fits(one.name)]
+
+
+def _shown(library: Library, has_code: bool) -> Map:
+    functions = [
+        Map({"name": one.name, "description": one.description, "flags": RedisSet(one.flags)})
+        for one in library.functions
+    ]
+    shown = Map({"library_name": library.name, "engine": "LUA", "functions": functions})
+    if has_code:
+        shown["library_code"] = library.code
+    return shown
+
+
+@COMMANDS.write(
+    "FUNCTION subcommand [argument ...]",
+    "7.0.0",
+    "Looks after libraries of functions.",
+    level=2,
+    idle=_looks,
+    grows=growth.of_verbs("LOAD", "RESTORE"),
+)
+def do_function(node: Any, words: Words) -> Any:
+    answer = _looks(node, words)
+    if answer is not NotImplemented:
+        return answer
+    libraries: Libraries = node.store.libraries
+    name = option(words[1])
+    if name == "LOAD":
+        for word in words[2:-1]:
+            if option(word) != "REPLACE":
+                raise CommandError(f"Unknown option given: {cited(word):.128}")
+        library = _read_code(node, str(words[-1]))
+        libraries.put(library, replace=len(words) > 3)
+        return library.name
+    if name == "DELETE":
+        if not libraries.remove(str(words[2])):
+            raise CommandError("Library not found")
+    elif name == "FLUSH":
+        if len(words) == 3 and option(words[2]) not in ("ASYNC", "SYNC"):
+            raise CommandError("FUNCTION FLUSH only supports SYNC|ASYNC option")
+        libraries.clear()
+    else:
+        _restore(node, words)
+    return Status("OK")
+
+
+def _restore(node: Any, words: Words) -> None:
+    """All that is in a payload, or nothing."""
+    policy = option(words[3]) if len(words) == 4 else "APPEND"
+    if policy not in ("FLUSH", "APPEND", "REPLACE"):
+        raise CommandError(
+            "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."
+        )
+    codes = restore_libraries(raw(str(words[2])))
+    together = Libraries()
+    if policy != "FLUSH":
+        together.take(node.store.libraries)
+    for code in codes:
+        library = _read_code(node, text(code))
+        if policy == "APPEND" and library.name in together.known:
+            raise CommandError(f"Library {library.name} already exists")
+        together.put(library, replace=policy == "REPLACE")
+    node.store.libraries.take(together)
+
+
+def _call(node: Any, words: Words, only_reads: bool) -> Any:
+    found = node.store.libraries.find(str(words[1]))
+    if found is None:
+        raise CommandError("Function not found")
+    count = integer(words[2], "Bad number of keys provided")
+    library, function = found
+    may_write = "no-writes" not in function.flags
+    if only_reads and may_write:
+        raise CommandError("Can not execute a script with write flag using *_ro command.")
+    return _run(node, library.code, function.name, count, words, may_write)
+
+
+@COMMANDS.write(
+    "FCALL function numkeys [key ...] [arg ...]",
+    "7.0.0",
+    "Runs a function.",
+    level=2,
+    grows=growth.of_function,
+    access="RW",
+)
+def do_fcall(node: Any, words: Words) -> Any:
+    return _call(node, words, only_reads=False)
+
+
+@COMMANDS.read(
+    "FCALL_RO function numkeys [key ...] [arg ...]", "7.0.0", "Runs a function that only reads."
+)
+def do_fcall_ro(node: Any, words: Words) -> Any:
+    return _call(node, words, only_reads=True)

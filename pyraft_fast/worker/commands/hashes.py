@@ -1,0 +1,221 @@
+"""Hash commands. A hash is a plain dict, so a handler's own dicts are hashes too.
+
+Fields keep the order in which they came; HRANDFIELD picks by that order. A tree node is a dict
+of another type and is refused. A hash whose last field goes is removed.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError, WrongType
+from pyraft_fast.worker.commands import longdouble
+from pyraft_fast.worker.commands.picks import pick_key, pick_keys
+from pyraft_fast.worker.commands.strings import is_string, shown
+from pyraft_fast.worker.data.store import Key, Store
+from pyraft_fast.worker.idle import has_none
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.types import FlatMap, Pairs, TreeNode
+from pyraft_fast.worker.words import (
+    INT64_MAX,
+    OUT_OF_RANGE,
+    Words,
+    arity_error,
+    count_of,
+    glob,
+    integer,
+    is_int64,
+    option,
+    raw,
+    read_cursor,
+    read_scan,
+    syntax_error,
+)
+
+COMMANDS: Final = Commands("hash")
+
+
+def _hash(value: Any) -> dict[Any, Any]:
+    """`value` as a hash; an empty one for None. Raises WrongType."""
+    if type(value) is dict:
+        return value
+    if value is None:
+        return {}
+    if isinstance(value, dict) and not isinstance(value, TreeNode):
+        return value
+    raise WrongType
+
+
+def _made(store: Store, key: Key) -> dict[Any, Any]:
+    """The hash at a key that is about to get a field, made when there is none."""
+    value = store.find_for_write(key)
+    if value is None:
+        value = {}
+        store.data[key] = value
+    return value if type(value) is dict else _hash(value)
+
+
+@COMMANDS.write("HSET key field value ...", "2.0.0", "Sets fields of a hash.")
+def do_hset(node: Any, words: Words) -> int:
+    size = len(words)
+    store: Store = node.store
+    key = words[1]
+    if key in store.deadlines:
+        store.drop_due(key)
+    if size % 2:
+        raise arity_error(str(words[0]).lower())
+    value = store.lend(key)
+    if value is None:
+        value = store.data[key] = dict(zip(words[2::2], words[3::2], strict=True))
+        return len(value)
+    if type(value) is not dict:
+        value = _hash(value)
+    before = len(value)
+    if size == 4:
+        value[words[2]] = words[3]
+    else:
+        value.update(zip(words[2::2], words[3::2], strict=True))
+    return len(value) - before
+
+
+@COMMANDS.write("HMSET key field value ...", "2.0.0", "Sets fields of a hash.")
+def do_hmset(node: Any, words: Words) -> bool:
+    do_hset(node, words)
+    return True
+
+
+def _has_field(node: Any, words: Words) -> Any:
+    value = node.store.find(words[1])
+    return NotImplemented if value is None or words[2] not in _hash(value) else 0
+
+
+@COMMANDS.write(
+    "HSETNX key field value", "2.0.0", "Sets a field that is not there.", idle=_has_field
+)
+def do_hsetnx(node: Any, words: Words) -> int:
+    value = _made(node.store, words[1])
+    if words[2] in value:
+        return 0
+    value[words[2]] = words[3]
+    return 1
+
+
+@COMMANDS.read("HGET key field", "2.0.0", "Returns the value of a field.")
+def do_hget(node: Any, words: Words) -> Any:
+    return _hash(node.store.find(words[1])).get(words[2])
+
+
+@COMMANDS.read("HMGET key field ...", "2.0.0", "Returns the values of fields.")
+def do_hmget(node: Any, words: Words) -> list[Any]:
+    get = _hash(node.store.find(words[1])).get
+    return [get(field) for field in words[2:]]
+
+
+@COMMANDS.read("HGETALL key", "2.0.0", "Returns all fields and values.")
+def do_hgetall(node: Any, words: Words) -> FlatMap:
+    return FlatMap(_hash(node.store.find(words[1])).items())
+
+
+@COMMANDS.read("HKEYS key", "2.0.0", "Returns all fields of a hash.")
+def do_hkeys(node: Any, words: Words) -> list[Any]:
+    return list(_hash(node.store.find(words[1])))
+
+
+@COMMANDS.read("HVALS key", "2.0.0", "Returns all values of a hash.")
+def do_hvals(node: Any, words: Words) -> list[Any]:
+    return list(_hash(node.store.find(words[1])).values())
+
+
+@COMMANDS.read("HLEN key", "2.0.0", "Counts the fields of a hash.", access="")
+def do_hlen(node: Any, words: Words) -> int:
+    return len(_hash(node.store.find(words[1])))
+
+
+@COMMANDS.read("HEXISTS key field", "2.0.0", "Tells whether a hash has a field.", access="")
+def do_hexists(node: Any, words: Words) -> int:
+    return 1 if words[2] in _hash(node.store.find(words[1])) else 0
+
+
+@COMMANDS.read("HSTRLEN key field", "3.2.0", "Counts the bytes of a field's value.", access="")
+def do_hstrlen(node: Any, words: Words) -> int:
+    value = _hash(node.store.find(words[1])).get(words[2])
+    return 0 if value is None else len(raw(shown(value)))
+
+
+@COMMANDS.write(
+    "HDEL key field ...", "2.0.0", "Removes fields of a hash.", idle=has_none(_hash), grows=False
+)
+def do_hdel(node: Any, words: Words) -> int:
+    store: Store = node.store
+    value = store.find_for_write(words[1])
+    if value is None:
+        return 0
+    fields = _hash(value)
+    before = len(fields)
+    for field in words[2:]:
+        fields.pop(field, None)
+    if not fields:
+        store.delete(words[1])
+    return before - len(fields)
+
+
+def _number_at(store: Store, words: Words) -> Any:
+    """The stored word that HINCRBY is about to add to; "0" for none. Makes nothing."""
+    value = _hash(store.find_for_write(words[1])).get(words[2], "0")
+    return shown(value) if is_string(value) else value
+
+
+@COMMANDS.write(
+    "HINCRBY key field increment", "2.0.0", "Adds to an integer in a hash.", access="RW"
+)
+def do_hincrby(node: Any, words: Words) -> int:
+    amount = integer(words[3])
+    value = integer(_number_at(node.store, words), "hash value is not an integer") + amount
+    if not is_int64(value):
+        raise CommandError("increment or decrement would overflow")
+    _made(node.store, words[1])[words[2]] = str(value)
+    return value
+
+
+@COMMANDS.write(
+    "HINCRBYFLOAT key field increment", "2.6.0", "Adds to a number in a hash.", access="RW"
+)
+def do_hincrbyfloat(node: Any, words: Words) -> str:
+    amount = longdouble.parse(words[3], infinite="value is NaN or Infinity")
+    old = longdouble.parse(_number_at(node.store, words), "hash value is not a float")
+    value = longdouble.show(longdouble.rounded(old + amount))
+    _made(node.store, words[1])[words[2]] = value
+    return value
+
+
+@COMMANDS.read(
+    "HSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Walks through a hash.", pages=True
+)
+def do_hscan(node: Any, words: Words) -> list[Any]:
+    store: Store = node.store
+    cursor = read_cursor(words[2])
+    value = _hash(store.find(words[1]))
+    if not value:
+        return ["0", []]
+    pattern, count, _ = read_scan(words, 3)
+    after, fields = store.scans.elements(words[1], value, cursor, count)
+    matches = glob(pattern)
+    reply: list[Any] = []
+    for field in fields:
+        if matches(field):
+            reply += (field, value[field])
+    return [str(after), reply]
+
+
+@COMMANDS.read("HRANDFIELD key [count] [WITHVALUES]", "6.2.0", "Returns random fields.")
+def do_hrandfield(node: Any, words: Words) -> Any:
+    count = count_of(words[2]) if len(words) > 2 else 1
+    if len(words) > 4 or (len(words) == 4 and option(words[3]) != "WITHVALUES"):
+        raise syntax_error()
+    if len(words) == 4 and abs(count) > INT64_MAX // 2:
+        raise CommandError(OUT_OF_RANGE)
+    value = _hash(node.store.find(words[1]))
+    if len(words) == 2:
+        return pick_key(node, value) if value else None
+    fields = pick_keys(node, value, count)
+    return Pairs((field, value[field]) for field in fields) if len(words) == 4 else fields

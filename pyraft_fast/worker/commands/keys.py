@@ -1,0 +1,322 @@
+"""Commands about keys of any type."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError, WrongType
+from pyraft_fast.protocol.replies import Status
+from pyraft_fast.worker.commands.picks import pick_key
+from pyraft_fast.worker.commands.strings import is_string, shown
+from pyraft_fast.worker.data.codes import clone
+from pyraft_fast.worker.data.databases import LEVEL
+from pyraft_fast.worker.data.store import Key, Store
+from pyraft_fast.worker.idle import no_keys
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, Stream, TreeNode
+from pyraft_fast.worker.words import (
+    Words,
+    alone,
+    arity_error,
+    glob,
+    integer,
+    option,
+    raw,
+    read_cursor,
+    read_scan,
+    subcommand_error,
+    syntax_error,
+)
+
+COMMANDS: Final = Commands("generic")
+
+_TRIES: Final = 100  # to find a random key that is not due
+_EMBSTR_BYTES_MAX: Final = 44
+
+
+def type_name(value: Any) -> str:
+    """Redis' name for the type of a stored value; `none` for None."""
+    if value is None:
+        return "none"
+    if is_string(value):
+        return "string"
+    if isinstance(value, (RedisList, list)):
+        return "list"
+    if isinstance(value, TreeNode):
+        return "tree"
+    if isinstance(value, dict):
+        return "hash"
+    if isinstance(value, RedisSet):
+        return "set"
+    if isinstance(value, SortedSet):
+        return "zset"
+    if isinstance(value, Stream):
+        return "stream"
+    return type(value).__name__
+
+
+@COMMANDS.write("UNLINK key ...", "4.0.0", "Removes keys.", grows=False)
+@COMMANDS.write("DEL key ...", "1.0.0", "Removes keys.", idle=no_keys, grows=False)
+def do_del(node: Any, words: Words) -> int:
+    delete = node.store.delete
+    if len(words) == 2:
+        return 1 if delete(words[1]) else 0
+    return sum(delete(key) for key in words[1:])
+
+
+@COMMANDS.read("TOUCH key ...", "3.2.1", "Counts the keys that exist.", access="")
+@COMMANDS.read("EXISTS key ...", "1.0.0", "Counts the keys that exist.", access="")
+def do_exists(node: Any, words: Words) -> int:
+    find = node.store.find
+    return sum(find(key) is not None for key in words[1:])
+
+
+@COMMANDS.read("TYPE key", "1.0.0", "Tells the type of a key.", access="")
+def do_type(node: Any, words: Words) -> Status:
+    return Status(type_name(node.store.find(words[1])))
+
+
+@COMMANDS.read("KEYS pattern", "1.0.0", "Returns the keys that match a pattern.")
+def do_keys(node: Any, words: Words) -> list[str]:
+    keys = node.store.live_keys()
+    if words[1] == "*":
+        return keys  # type: ignore[no-any-return]
+    matches = glob(words[1])
+    return [key for key in keys if matches(key)]
+
+
+@COMMANDS.read("DBSIZE", "1.0.0", "Counts the keys.", group="server")
+def do_dbsize(node: Any, words: Words) -> int:
+    alone(words)
+    return int(node.store.live_count())
+
+
+@COMMANDS.read("RANDOMKEY", "1.0.0", "Returns a random key.")
+def do_randomkey(node: Any, words: Words) -> Any:
+    alone(words)
+    store: Store = node.store
+    for _ in range(_TRIES if store.data else 0):
+        key = pick_key(node, store.data)
+        if store.check_ttl(key):
+            return key
+    keys = store.live_keys()  # there is none, or nearly all of them are due
+    return keys[int(node.random.random() * len(keys))] if keys else None
+
+
+@COMMANDS.write("RENAME key newkey", "1.0.0", "Renames a key.", grows=False, access="RW W")
+def do_rename(node: Any, words: Words) -> bool:
+    _rename(node.store, words[1], words[2], replace=True)
+    return True
+
+
+@COMMANDS.write(
+    "RENAMENX key newkey", "1.0.0", "Renames a key to a free name.", grows=False, access="RW W"
+)
+def do_renamenx(node: Any, words: Words) -> int:
+    return 1 if _rename(node.store, words[1], words[2], replace=False) else 0
+
+
+def _rename(store: Store, old: Key, new: Key, replace: bool) -> bool:
+    value = store.find_for_write(old)
+    if value is None:
+        raise CommandError("no such key")
+    if old == new:
+        return replace
+    if store.find_for_write(new) is not None and not replace:
+        return False
+    deadline = store.deadlines.get(old)
+    store.delete(old)
+    store.put(new, value)
+    if deadline is not None:
+        store.set_deadline(new, deadline)
+    return True
+
+
+@COMMANDS.write(
+    "COPY source destination [DB index] [REPLACE]", "6.2.0", "Copies a key.", access="R W"
+)
+def do_copy(node: Any, words: Words) -> int:
+    store: Store = node.store
+    number, replace, at = store.number, False, 3
+    while at < len(words):
+        word = option(words[at])
+        if word == "REPLACE":
+            replace = True
+        elif word == "DB" and at + 1 < len(words):
+            at += 1
+            number = store.databases.find(words[at])
+            store.databases.check(number)  # first: at level 1 it touches no key
+        else:
+            raise syntax_error()
+        at += 1
+    if words[1] == words[2] and number == store.number:
+        raise _same()
+    value = store.find_for_write(words[1])
+    if value is None:
+        return 0
+    deadline = store.deadlines.get(words[1])
+
+    def give(other: Store) -> bool:
+        return _give(other, words[2], lambda: clone(value), deadline, replace)
+
+    return int(store.databases.change(number, "copy", give))
+
+
+def _same() -> CommandError:
+    return CommandError("source and destination objects are the same")
+
+
+def _give(
+    store: Store, key: Key, make: Callable[[], Any], deadline: int | None, replace: bool
+) -> bool:
+    """Set a key to a value and its deadline; False where one is there that is to stay."""
+    if store.find_for_write(key) is not None and not replace:
+        return False
+    store.put(key, make())
+    if deadline is not None:
+        store.set_deadline(key, deadline)
+    return True
+
+
+@COMMANDS.write(
+    "MOVE key db",
+    "1.0.0",
+    "Moves a key to another database.",
+    level=LEVEL,
+    grows=False,
+    access="RW",
+)
+def do_move(node: Any, words: Words) -> int:
+    store: Store = node.store
+    number = store.databases.find(words[2])
+    if number == store.number:
+        raise _same()
+    value = store.find_for_write(words[1])
+    if value is None:
+        return 0
+    deadline = store.deadlines.get(words[1])
+
+    def give(other: Store) -> bool:
+        return _give(other, words[1], lambda: value, deadline, False)
+
+    if not store.databases.change(number, "move", give):
+        return 0
+    store.delete(words[1])
+    return 1
+
+
+@COMMANDS.write(
+    "SWAPDB index1 index2",
+    "4.0.0",
+    "Exchanges two databases.",
+    group="server",
+    level=LEVEL,
+    grows=False,
+)
+def do_swapdb(node: Any, words: Words) -> bool:
+    databases = node.store.databases
+    one = databases.find(words[1], invalid="invalid first DB index")
+    other = databases.find(words[2], invalid="invalid second DB index")
+    if one != other:
+        databases.exchange(one, other)
+    return True
+
+
+def _check_flush(words: Words) -> None:
+    if len(words) > 2 or (len(words) == 2 and option(words[1]) not in ("SYNC", "ASYNC")):
+        raise syntax_error()
+
+
+@COMMANDS.write("FLUSHDB [ASYNC|SYNC]", "1.0.0", "Removes every key.", group="server", grows=False)
+def do_flushdb(node: Any, words: Words) -> bool:
+    _check_flush(words)
+    node.store.flush()
+    return True
+
+
+@COMMANDS.write(
+    "FLUSHALL [ASYNC|SYNC]",
+    "1.0.0",
+    "Removes every key of all databases.",
+    group="server",
+    grows=False,
+)
+def do_flushall(node: Any, words: Words) -> bool:
+    _check_flush(words)
+    node.store.databases.flush()
+    return True
+
+
+@COMMANDS.read(
+    "SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]",
+    "2.8.0",
+    "Walks through keys.",
+    pages=True,
+)
+def do_scan(node: Any, words: Words) -> list[Any]:
+    store: Store = node.store
+    cursor = read_cursor(words[1])
+    pattern, count, kind = read_scan(words, 2, types=True)
+    after, keys = store.scans.keys(cursor, count)
+    matches = glob(pattern)
+    found = [key for key in keys if matches(key)]
+    find = store.find
+    if kind is None:
+        return [str(after), [key for key in found if find(key) is not None]]
+    live = ((key, find(key)) for key in found)
+    return [
+        str(after),
+        [key for key, value in live if value is not None and type_name(value) == kind],
+    ]
+
+
+@COMMANDS.read(
+    "OBJECT <ENCODING|FREQ|IDLETIME|REFCOUNT|HELP> [key]", "2.2.3", "Shows a key's form.", access=""
+)
+def do_object(node: Any, words: Words) -> Any:
+    name = option(words[1])
+    if name == "HELP" and len(words) == 2:
+        return [Status("OBJECT ENCODING|FREQ|IDLETIME|REFCOUNT <key>")]
+    if name not in ("ENCODING", "FREQ", "IDLETIME", "REFCOUNT", "HELP"):
+        raise subcommand_error("object", words[1])
+    if len(words) != 3 or name == "HELP":
+        raise arity_error(f"object|{name.lower()}")
+    value = node.store.find(words[2])
+    if value is None:
+        return None
+    changes = node.store.changes
+    if name == "IDLETIME":
+        return changes.idle_seconds(words[2])
+    if name == "FREQ":
+        count = changes.count_uses(words[2])
+        if count is not None:
+            return count
+        raise CommandError(
+            "An LFU maxmemory policy is not selected, access frequency not tracked. Please note "
+            "that when switching between policies at runtime LRU and LFU data will take some "
+            "time to adjust."
+        )
+    if name == "ENCODING":
+        return encoding(value)
+    return 1  # reference
+
+
+def encoding(value: Any) -> str:
+    """The OBJECT ENCODING word nearest to how the value is kept."""
+    kind = type_name(value)
+    if kind != "string":
+        return {"list": "quicklist", "zset": "skiplist", "stream": "stream"}.get(kind, "hashtable")
+    word = shown(value)
+    try:
+        integer(word)
+    except CommandError:
+        return "embstr" if len(raw(word)) <= _EMBSTR_BYTES_MAX else "raw"
+    return "int"
+
+
+def need(value: Any, kind: type | tuple[type, ...]) -> Any:
+    """`value` when it is None or of `kind`; raises WrongType otherwise."""
+    if value is None or isinstance(value, kind):
+        return value
+    raise WrongType

@@ -1,0 +1,376 @@
+"""List commands, on RedisList and on a plain `list` that a handler may have stored.
+
+A list whose last element goes is removed. A plain list becomes a RedisList when a command pushes
+to it or pops from it, so that its ends are quick from then on. One that grows long becomes a
+LongList, which takes less memory.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Any, Final
+
+from pyraft_fast._elements import places_of
+from pyraft_fast.errors import CommandError, WrongType
+from pyraft_fast.protocol.replies import NIL_ARRAY
+from pyraft_fast.worker.data.store import Key, Store
+from pyraft_fast.worker.idle import missing, nothing
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.types import LongList, RedisList
+from pyraft_fast.worker.types.longlists import LONG_MIN
+from pyraft_fast.worker.weights import of_first, of_last, of_moved
+from pyraft_fast.worker.words import (
+    Words,
+    arity_error,
+    count_of,
+    integer,
+    option,
+    positive,
+    syntax_error,
+)
+
+COMMANDS: Final = Commands("list")
+
+_MOVED_MAX: Final = 16  # times the length of a list: cheaper than to make it anew
+_pop = deque.pop
+
+
+def _list(value: Any) -> Any:
+    """`value` as a list, or None. Raises WrongType."""
+    if value is None or isinstance(value, (RedisList, list)):
+        return value
+    raise WrongType
+
+
+def _quick(store: Store, key: Key) -> RedisList | None:
+    """The list at a key about to be changed, with quick ends; None when there is none."""
+    if key in store.deadlines:
+        store.drop_due(key)
+    value = store.lend(key)
+    if value is None or type(value) is RedisList or type(value) is LongList:
+        return value
+    if type(value) is list:
+        value = RedisList(value)
+        store.data.keep(key, value)
+        return value
+    return _list(value)  # type: ignore[no-any-return]
+
+
+def _last(value: RedisList) -> Any:
+    """Remove and return the last element."""
+    return _pop(value) if type(value) is RedisList else value.pop()
+
+
+@COMMANDS.write("LPUSH key element ...", "1.0.0", "Adds elements in front.")
+def do_lpush(node: Any, words: Words) -> int:
+    store: Store = node.store
+    key = words[1]
+    value = store.lend(key)
+    if type(value) not in (RedisList, LongList) or key in store.deadlines:
+        value = _quick(store, key)
+        if value is None:
+            value = store.data[key] = RedisList()
+    if len(words) == 3:
+        value.appendleft(words[2])
+    else:
+        value.extendleft(words[2:])
+    size = len(value)
+    if size >= LONG_MIN and type(value) is RedisList:
+        store.data.keep(key, LongList(value))
+    return size
+
+
+@COMMANDS.write("RPUSH key element ...", "1.0.0", "Adds elements at the end.")
+def do_rpush(node: Any, words: Words) -> int:
+    store: Store = node.store
+    key = words[1]
+    value = store.lend(key)
+    if type(value) is LongList and len(words) == 3 and key not in store.deadlines:
+        return value.push_last(words[2])
+    if type(value) is not RedisList or key in store.deadlines:
+        value = _quick(store, key)
+        if value is None:
+            value = store.data[key] = RedisList()
+    if len(words) == 3:
+        value.append(words[2])
+    else:
+        value.extend(words[2:])
+    size = len(value)
+    if size >= LONG_MIN and type(value) is RedisList:
+        store.data.keep(key, LongList(value))
+    return size
+
+
+@COMMANDS.write("LPUSHX key element ...", "2.2.0", "Adds in front of a list that exists.")
+def do_lpushx(node: Any, words: Words) -> int:
+    return 0 if _quick(node.store, words[1]) is None else do_lpush(node, words)
+
+
+@COMMANDS.write("RPUSHX key element ...", "2.2.0", "Adds to the end of a list that exists.")
+def do_rpushx(node: Any, words: Words) -> int:
+    return 0 if _quick(node.store, words[1]) is None else do_rpush(node, words)
+
+
+@COMMANDS.write(
+    "LPOP key [count]",
+    "1.0.0",
+    "Removes elements from the front.",
+    most=2,
+    idle=missing(nothing),
+    weigh=of_first,
+    grows=False,
+    access="RW",
+)
+def do_lpop(node: Any, words: Words) -> Any:
+    store: Store = node.store
+    key = words[1]
+    if len(words) > 2:
+        return _pop_many(store, words, left=True)
+    value = _quick(store, key)
+    if not value:  # empty: a handler took the last element itself
+        return None
+    element = value.popleft()
+    if not value:
+        store.delete(key)
+    return element
+
+
+@COMMANDS.write(
+    "RPOP key [count]",
+    "1.0.0",
+    "Removes elements from the end.",
+    most=2,
+    idle=missing(nothing),
+    weigh=of_last,
+    grows=False,
+    access="RW",
+)
+def do_rpop(node: Any, words: Words) -> Any:
+    store: Store = node.store
+    key = words[1]
+    if len(words) > 2:
+        return _pop_many(store, words, left=False)
+    value = _quick(store, key)
+    if not value:
+        return None
+    element = _last(value)
+    if not value:
+        store.delete(key)
+    return element
+
+
+def _pop_many(store: Store, words: Words, left: bool) -> Any:
+    if len(words) > 3:
+        raise arity_error(str(words[0]).lower())
+    count = positive(words[2])
+    value = _quick(store, words[1])
+    if not value:
+        return NIL_ARRAY
+    pop = value.popleft if left else value.pop
+    elements = [pop() for _ in range(min(count, len(value)))]
+    if not value:
+        store.delete(words[1])
+    return elements
+
+
+def clip(start: int, end: int, size: int) -> tuple[int, int]:
+    """Redis' inclusive, possibly negative range as Python's (start, stop); start >= stop: none."""
+    if start < 0:
+        start += size
+        if start < 0:
+            start = 0
+    if end < 0:
+        end += size
+    end += 1
+    return start, end if end < size else size
+
+
+@COMMANDS.read("LRANGE key start stop", "1.0.0", "Returns a range of a list.")
+def do_lrange(node: Any, words: Words) -> list[Any]:
+    start, end = integer(words[2]), integer(words[3])
+    value = node.store.find(words[1])
+    if value is None:
+        return []
+    start, stop = clip(start, end, len(_list(value)))
+    if start >= stop:
+        return []
+    return value[start:stop] if type(value) is list else value.between(start, stop)
+
+
+@COMMANDS.read("LINDEX key index", "1.0.0", "Returns an element by its place.")
+def do_lindex(node: Any, words: Words) -> Any:
+    value = _list(node.store.find(words[1]))
+    if value is None:
+        return None
+    index = integer(words[2])
+    if not -len(value) <= index < len(value):
+        return None
+    return value[index]
+
+
+@COMMANDS.read("LLEN key", "1.0.0", "Counts the elements of a list.", access="")
+def do_llen(node: Any, words: Words) -> int:
+    value = _list(node.store.find(words[1]))
+    return 0 if value is None else len(value)
+
+
+@COMMANDS.write("LSET key index element", "1.0.0", "Sets an element by its place.")
+def do_lset(node: Any, words: Words) -> bool:
+    value = _list(node.store.find_for_write(words[1]))
+    if value is None:
+        raise CommandError("no such key")
+    index = integer(words[2])
+    if not -len(value) <= index < len(value):
+        raise CommandError("index out of range")
+    value[index] = words[3]
+    return True
+
+
+def _places(value: Any, wanted: Any, most: int, looked: int, backwards: bool) -> list[int]:
+    if type(value) is LongList:
+        return value.places(wanted, most, looked, backwards)
+    return places_of(value, wanted, most, looked, backwards)
+
+
+@COMMANDS.write("LREM key count element", "1.0.0", "Removes equal elements.", grows=False)
+def do_lrem(node: Any, words: Words) -> int:
+    store, key, element = node.store, words[1], words[3]
+    count = integer(words[2])
+    value = _list(store.find_for_write(key))
+    if value is None:
+        return 0
+    size = len(value)
+    places = _places(value, element, abs(count) or size, size, count < 0)
+    if sum(min(place, size - place) for place in places) <= _MOVED_MAX * size:
+        for place in sorted(places, reverse=True):
+            del value[place]
+        if not value:
+            store.delete(key)
+    else:
+        gone = set(places)
+        _replace(store, key, value, [item for at, item in enumerate(value) if at not in gone])
+    return len(places)
+
+
+def _replace(store: Store, key: Key, value: Any, items: list[Any]) -> None:
+    """Give a list other elements in place; without any, the key goes."""
+    value.clear()
+    value.extend(items)
+    if not items:
+        store.delete(key)
+
+
+@COMMANDS.write("LTRIM key start stop", "1.0.0", "Keeps a range of a list.", grows=False)
+def do_ltrim(node: Any, words: Words) -> bool:
+    store: Store = node.store
+    key = words[1]
+    start, end = integer(words[2]), integer(words[3])
+    value = _quick(store, key)
+    if value is None:
+        return True
+    size = len(value)
+    start, stop = clip(start, end, size)
+    if start >= stop:
+        store.delete(key)
+    elif type(value) is LongList:
+        value.keep(start, stop)
+    elif stop - start > size // 2:
+        for _ in range(start):
+            value.popleft()
+        for _ in range(size - stop):
+            _last(value)
+    else:
+        _replace(store, key, value, value.between(start, stop))
+    return True
+
+
+@COMMANDS.write("LINSERT key <BEFORE|AFTER> pivot element", "2.2.0", "Inserts beside an element.")
+def do_linsert(node: Any, words: Words) -> int:
+    where = option(words[2])
+    if where not in ("BEFORE", "AFTER"):
+        raise syntax_error()
+    value = _list(node.store.find_for_write(words[1]))
+    if value is None:
+        return 0
+    for place in _places(value, words[3], 1, len(value), False):
+        value.insert(place + (where == "AFTER"), words[4])
+        return len(value)
+    return -1
+
+
+@COMMANDS.write(
+    "LMOVE source destination <LEFT|RIGHT> <LEFT|RIGHT>",
+    "6.2.0",
+    "Moves an element.",
+    weigh=of_moved,
+    access="RW W",
+)
+def do_lmove(node: Any, words: Words) -> Any:
+    ends = option(words[3]), option(words[4])
+    if not set(ends) <= {"LEFT", "RIGHT"}:
+        raise syntax_error()
+    return _move(node.store, words[1], words[2], ends[0] == "LEFT", ends[1] == "LEFT")
+
+
+@COMMANDS.write(
+    "RPOPLPUSH source destination",
+    "1.2.0",
+    "Moves the last element to another front.",
+    weigh=of_moved,
+    access="RW W",
+)
+def do_rpoplpush(node: Any, words: Words) -> Any:
+    return _move(node.store, words[1], words[2], from_left=False, to_left=True)
+
+
+def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool) -> Any:
+    giver = _quick(store, source)
+    if not giver:
+        return None
+    taker = _quick(store, target)
+    element = giver.popleft() if from_left else _last(giver)
+    if taker is None:
+        taker = store.data[target] = RedisList()
+    if to_left:
+        taker.appendleft(element)
+    else:
+        taker.append(element)
+    if not giver:
+        store.delete(source)
+    return element
+
+
+@COMMANDS.read(
+    "LPOS key element [RANK rank] [COUNT count] [MAXLEN len]", "6.0.6", "Finds an element."
+)
+def do_lpos(node: Any, words: Words) -> Any:
+    rank, count, most = _lpos_options(words)
+    value = _list(node.store.find(words[1]))
+    if value is None:
+        return None if count is None else []
+    size, skipped = len(value), abs(rank) - 1
+    sought = skipped + (count or size) if count is not None else skipped + 1
+    places = _places(value, words[2], sought, most or size, rank < 0)[skipped:]
+    if count is None:
+        return places[0] if places else None
+    return places
+
+
+def _lpos_options(words: Words) -> tuple[int, int | None, int]:
+    rank, count, most = 1, None, 0
+    for at in range(3, len(words), 2):
+        name = option(words[at])
+        if at + 1 >= len(words) or name not in ("RANK", "COUNT", "MAXLEN"):
+            raise syntax_error()
+        if name == "RANK":
+            rank = count_of(words[at + 1])
+            if rank == 0:
+                raise CommandError(
+                    "RANK can't be zero: use 1 to start from the first match, 2 from the second "
+                    "... or use negative to start from the end of the list"
+                )
+        elif name == "COUNT":
+            count = positive(words[at + 1], "COUNT can't be negative")
+        else:
+            most = positive(words[at + 1], "MAXLEN can't be negative")
+    return rank, count, most

@@ -1,0 +1,310 @@
+"""Commands that take elements from the first of several keys that has some, and those that wait
+until there is one: BLPOP, BLMOVE, BZPOPMIN, LMPOP and their relatives.
+
+Of a command that waits only the attempt that finds something goes through the log; see `waiting`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError, WrongType
+from pyraft_fast.protocol.replies import NIL_ARRAY
+from pyraft_fast.worker.commands import lists
+from pyraft_fast.worker.data.store import Key, Store
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.types import RedisList, SortedSet
+from pyraft_fast.worker.waiting import Wait, taking, timeout_of
+from pyraft_fast.worker.words import Handler, Words, integer, option, syntax_error
+
+COMMANDS: Final = Commands("list")
+
+Pop = Callable[[Any, int], list[Any]]  # so many elements of a value
+
+
+def _from_left(value: Any, count: int) -> list[Any]:
+    return [value.popleft() for _ in range(min(count, len(value)))]
+
+
+def _from_right(value: Any, count: int) -> list[Any]:
+    return [value.pop() for _ in range(min(count, len(value)))]
+
+
+def _lowest(value: SortedSet, count: int) -> list[Any]:
+    return [list(value.pop_at(0)) for _ in range(min(count, len(value)))]
+
+
+def _highest(value: SortedSet, count: int) -> list[Any]:
+    return [list(value.pop_at(-1)) for _ in range(min(count, len(value)))]
+
+
+ENDS: Final[dict[str, Pop]] = {"LEFT": _from_left, "RIGHT": _from_right}
+SCORES: Final[dict[str, Pop]] = {"MIN": _lowest, "MAX": _highest}
+LISTS: Final[tuple[type, ...]] = (RedisList, list)
+ZSETS: Final[tuple[type, ...]] = (SortedSet,)
+
+
+def _take(
+    store: Store, keys: Words, kind: tuple[type, ...], pop: Pop, count: int
+) -> tuple[Key, list[Any]] | None:
+    """The first key that has elements, and so many of them; None without any."""
+    for key in keys:
+        value = store.find_for_write(key)
+        if value is None:
+            continue
+        if not isinstance(value, kind):
+            raise WrongType
+        if type(value) is list:  # of a handler: its front is slow
+            value = RedisList(value)
+            store.data.keep(key, value)
+        if value:
+            found = pop(value, count)
+            if not value:
+                store.delete(key)
+            return key, found
+    return None
+
+
+def _is_empty(kind: tuple[type, ...], keys_of: Callable[[Words], Words]) -> Handler:
+    """What a command answers without the log: that there is nothing."""
+
+    def answer(node: Any, words: Words) -> Any:
+        keys = keys_of(words)
+        seconds = timeout_of(words[1 if _has_count(words) else -1])
+        if any(node.store.find(key) is not None for key in keys):
+            return NotImplemented
+        return taking(keys, seconds)
+
+    return answer
+
+
+def _has_count(words: Words) -> bool:
+    return option(words[0]) in ("BLMPOP", "BZMPOP")
+
+
+def _between(words: Words) -> Words:
+    return words[1:-1]
+
+
+# Of lists
+
+
+def _push_back(words: Words, answer: Any) -> list[list[Any]]:
+    """For a client that is gone: the element goes where it was."""
+    push = "lpush" if option(words[0]) == "BLPOP" else "rpush"
+    return [[push, answer[0], answer[1]]]
+
+
+def _popped(node: Any, words: Words, kind: tuple[type, ...], pop: Pop) -> Any:
+    seconds = timeout_of(words[-1])
+    found = _take(node.store, words[1:-1], kind, pop, 1)
+    return taking(words[1:-1], seconds) if found is None else found
+
+
+@COMMANDS.write(
+    "BLPOP key ... timeout",
+    "2.0.0",
+    "Removes the first element of a list, or waits for one.",
+    level=2,
+    idle=_is_empty(LISTS, _between),
+    give_back=_push_back,
+    grows=False,
+    access="RW",
+)
+def do_blpop(node: Any, words: Words) -> Any:
+    found = _popped(node, words, LISTS, _from_left)
+    return found if isinstance(found, Wait) else [found[0], *found[1]]
+
+
+@COMMANDS.write(
+    "BRPOP key ... timeout",
+    "2.0.0",
+    "Removes the last element of a list, or waits for one.",
+    level=2,
+    idle=_is_empty(LISTS, _between),
+    give_back=_push_back,
+    grows=False,
+    access="RW",
+)
+def do_brpop(node: Any, words: Words) -> Any:
+    found = _popped(node, words, LISTS, _from_right)
+    return found if isinstance(found, Wait) else [found[0], *found[1]]
+
+
+def _has_source(node: Any, words: Words) -> Any:
+    seconds = timeout_of(words[-1])
+    return NotImplemented if node.store.find(words[1]) is not None else taking(words[1:2], seconds)
+
+
+@COMMANDS.write(
+    "BLMOVE source destination <LEFT|RIGHT> <LEFT|RIGHT> timeout",
+    "6.2.0",
+    "Moves an element, or waits for one.",
+    level=2,
+    idle=_has_source,
+    may_wait=True,
+    access="RW W",
+)
+def do_blmove(node: Any, words: Words) -> Any:
+    if not {option(words[3]), option(words[4])} <= ENDS.keys():
+        raise syntax_error()
+    seconds = timeout_of(words[5])
+    moved = lists.do_lmove(node, words[:5])
+    return taking(words[1:2], seconds) if moved is None else moved
+
+
+@COMMANDS.write(
+    "BRPOPLPUSH source destination timeout",
+    "2.2.0",
+    "Moves the last element, or waits.",
+    level=2,
+    idle=_has_source,
+    may_wait=True,
+    access="RW W",
+)
+def do_brpoplpush(node: Any, words: Words) -> Any:
+    seconds = timeout_of(words[3])
+    moved = lists.do_rpoplpush(node, words[:3])
+    return taking(words[1:2], seconds) if moved is None else moved
+
+
+# Of sorted sets
+
+
+def _add_back(words: Words, answer: Any) -> list[list[Any]]:
+    return [["zadd", answer[0], answer[2], answer[1]]]
+
+
+@COMMANDS.write(
+    "BZPOPMIN key ... timeout",
+    "5.0.0",
+    "Removes the member with the lowest score, or waits for one.",
+    group="sorted-set",
+    level=2,
+    idle=_is_empty(ZSETS, _between),
+    give_back=_add_back,
+    grows=False,
+    access="RW",
+)
+def do_bzpopmin(node: Any, words: Words) -> Any:
+    found = _popped(node, words, ZSETS, _lowest)
+    return found if isinstance(found, Wait) else [found[0], *found[1][0]]
+
+
+@COMMANDS.write(
+    "BZPOPMAX key ... timeout",
+    "5.0.0",
+    "Removes the member with the highest score, or waits for one.",
+    group="sorted-set",
+    level=2,
+    idle=_is_empty(ZSETS, _between),
+    give_back=_add_back,
+    grows=False,
+    access="RW",
+)
+def do_bzpopmax(node: Any, words: Words) -> Any:
+    found = _popped(node, words, ZSETS, _highest)
+    return found if isinstance(found, Wait) else [found[0], *found[1][0]]
+
+
+# Of several keys, a number of elements
+
+
+def _counted(words: Words, at: int) -> tuple[Words, str, int]:
+    """`numkeys key ... WHERE [COUNT count]` from `at` on: keys, where, count. As Redis reads it, a
+    wrong word is an error before a wrong count behind it.
+    """
+    count_keys = integer(words[at], "numkeys should be greater than 0")
+    if count_keys <= 0:
+        raise CommandError("numkeys should be greater than 0")
+    end = at + 1 + count_keys
+    if end >= len(words):
+        raise syntax_error()
+    where, count = option(words[end]), 0
+    if where not in (*ENDS, *SCORES):
+        raise syntax_error()
+    for place in range(end + 1, len(words), 2):
+        if count or option(words[place]) != "COUNT" or place + 1 == len(words):
+            raise syntax_error()
+        count = integer(words[place + 1], "count should be greater than 0")
+        if count <= 0:
+            raise CommandError("count should be greater than 0")
+    return words[at + 1 : end], where, count or 1
+
+
+def _take_counted(node: Any, words: Words, kind: tuple[type, ...], ways: dict[str, Pop]) -> Any:
+    """What is in the first key that has some; a `Wait` without any, where the command may."""
+    waits = _has_count(words)
+    keys, where, count = _counted(words, 2 if waits else 1)
+    if where not in ways:
+        raise syntax_error()
+    seconds = timeout_of(words[1]) if waits else None
+    found = _take(node.store, keys, kind, ways[where], count)
+    if found is not None:
+        return list(found)
+    return taking(keys, seconds) if waits else NIL_ARRAY
+
+
+@COMMANDS.write(
+    "LMPOP numkeys key ... <LEFT|RIGHT> [COUNT count]",
+    "7.0.0",
+    "Removes elements of the first list that has some.",
+    level=2,
+    grows=False,
+    access="RW",
+)
+def do_lmpop(node: Any, words: Words) -> Any:
+    return _take_counted(node, words, LISTS, ENDS)
+
+
+@COMMANDS.write(
+    "ZMPOP numkeys key ... <MIN|MAX> [COUNT count]",
+    "7.0.0",
+    "Removes members of the first sorted set that has some.",
+    group="sorted-set",
+    level=2,
+    grows=False,
+    access="RW",
+)
+def do_zmpop(node: Any, words: Words) -> Any:
+    return _take_counted(node, words, ZSETS, SCORES)
+
+
+def _push_all_back(words: Words, answer: Any) -> list[list[Any]]:
+    where = _counted(words, 2)[1]
+    push = "lpush" if where == "LEFT" else "rpush"
+    return [[push, answer[0], *reversed(answer[1])]]
+
+
+def _add_all_back(words: Words, answer: Any) -> list[list[Any]]:
+    return [["zadd", answer[0], *(word for member, score in answer[1] for word in (score, member))]]
+
+
+@COMMANDS.write(
+    "BLMPOP timeout numkeys key ... <LEFT|RIGHT> [COUNT count]",
+    "7.0.0",
+    "Removes elements of the first list that has some, or waits.",
+    level=2,
+    idle=_is_empty(LISTS, lambda words: _counted(words, 2)[0]),
+    give_back=_push_all_back,
+    grows=False,
+    access="RW",
+)
+def do_blmpop(node: Any, words: Words) -> Any:
+    return _take_counted(node, words, LISTS, ENDS)
+
+
+@COMMANDS.write(
+    "BZMPOP timeout numkeys key ... <MIN|MAX> [COUNT count]",
+    "7.0.0",
+    "Removes members of the first sorted set that has some, or waits.",
+    group="sorted-set",
+    level=2,
+    idle=_is_empty(ZSETS, lambda words: _counted(words, 2)[0]),
+    give_back=_add_all_back,
+    grows=False,
+    access="RW",
+)
+def do_bzmpop(node: Any, words: Words) -> Any:
+    return _take_counted(node, words, ZSETS, SCORES)

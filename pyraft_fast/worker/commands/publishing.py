@@ -1,0 +1,77 @@
+"""PUBLISH and its relatives. A message is a write that changes no data: the log carries it to the
+listeners of all nodes, in one order. Subscribing concerns one connection; see serving.subscribing.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError
+from pyraft_fast.protocol.replies import Status
+from pyraft_fast.worker.notifications.channels import NAMED, PATTERN, SHARDED, fits
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.words import Words, arity_error, cited, option, subcommand_error
+
+COMMANDS: Final = Commands("pubsub")
+
+HELP: Final = [
+    "PUBSUB <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+    "CHANNELS [<pattern>]",
+    "    Return the currently active channels matching a <pattern> (default: '*').",
+    "NUMPAT",
+    "    Return number of subscriptions to patterns.",
+    "NUMSUB [<channel> ...]",
+    "    Return the number of subscribers for the specified channels, excluding",
+    "    pattern subscriptions(default: no channels).",
+    "SHARDCHANNELS [<pattern>]",
+    "    Return the currently active shard level channels matching a <pattern> (default: '*').",
+    "SHARDNUMSUB [<shardchannel> ...]",
+    "    Return the number of subscribers for the specified shard level channel(s)",
+    "HELP",
+    "    Prints this help.",
+]
+
+
+@COMMANDS.write(
+    "PUBLISH channel message", "2.0.0", "Sends a message to listeners.", level=2, grows=False
+)
+def do_publish(node: Any, words: Words) -> int:
+    """Answers how many heard it on the node that was asked."""
+    count: int = node.store.channels.publish(str(words[1]), str(words[2]))
+    return count
+
+
+@COMMANDS.write(
+    "SPUBLISH shardchannel message",
+    "7.0.0",
+    "Sends a message to a sharded channel.",
+    level=2,
+    grows=False,
+)
+def do_spublish(node: Any, words: Words) -> int:
+    count: int = node.store.channels.publish_sharded(str(words[1]), str(words[2]))
+    return count
+
+
+@COMMANDS.local("PUBSUB subcommand [argument ...]", "2.8.0", "Tells who listens on this node.")
+def do_pubsub(node: Any, words: Words) -> Any:
+    name, count = option(words[1]), len(words)
+    kind = SHARDED if name.startswith("SHARD") else NAMED
+    listeners = node.store.channels.of[kind]
+    if name in ("CHANNELS", "SHARDCHANNELS") and count <= 3:
+        return [channel for channel in listeners if count == 2 or fits(str(words[2]), channel)]
+    if name in ("NUMSUB", "SHARDNUMSUB"):
+        found = [(str(channel), len(listeners.get(str(channel), ()))) for channel in words[2:]]
+        return [part for pair in found for part in pair]
+    if name == "NUMPAT" and count == 2:
+        return len(node.store.channels.of[PATTERN])
+    if name == "HELP" and count == 2:
+        return [Status(line) for line in HELP]
+    if name in ("CHANNELS", "SHARDCHANNELS"):
+        raise CommandError(
+            f"unknown subcommand or wrong number of arguments for '{cited(words[1]):.128}'. Try "
+            "PUBSUB HELP."
+        )
+    if name in ("NUMPAT", "HELP"):
+        raise arity_error(f"pubsub|{name.lower()}")
+    raise subcommand_error("pubsub", words[1])

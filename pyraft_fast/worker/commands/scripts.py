@@ -1,0 +1,312 @@
+"""EVAL and its relatives. A script is one command of the log, and runs on every node.
+
+It may use our own commands for data, not those of a program: which of them a node has is no part of
+the log. What was loaded is replicated, too, so that EVALSHA finds it on each node; when there is
+more than `SCRIPTS_BYTES_MAX`, the oldest go.
+"""
+
+from __future__ import annotations
+
+import functools
+import hashlib
+import re
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError, NoScript, NotBusy
+from pyraft_fast.limits import SCRIPTS_BYTES_MAX
+from pyraft_fast.protocol.replies import Status
+from pyraft_fast.worker import growth
+from pyraft_fast.worker.acl.acting import check_in_script
+from pyraft_fast.worker.commands import publishing
+from pyraft_fast.worker.commands.data_commands import MODULES
+from pyraft_fast.worker.data.databases import run_apart, select
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.lua.engine import FLAGS, Engine, Journal
+from pyraft_fast.worker.marks import marks_of
+from pyraft_fast.worker.records import OURS, Command, Commands, level_of
+from pyraft_fast.worker.waiting import waits
+from pyraft_fast.worker.words import (
+    SURE,
+    Handler,
+    Words,
+    arity_error,
+    integer,
+    option,
+    raw,
+    subcommand_error,
+)
+
+COMMANDS: Final = Commands("scripting")
+
+ENGINE: Final = Engine()
+SHORT_CHARS_MAX: Final = 4096  # of a script whose name is remembered
+SHORT_MAX: Final = 256  # such scripts
+SHEBANG: Final = re.compile(r"#!([^ \n]*)([^\n]*)")
+HELP: Final = [
+    "SCRIPT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+    "EXISTS <sha1> [<sha1> ...]",
+    "    Return information about the existence of the scripts in the script cache.",
+    "FLUSH [ASYNC|SYNC]",
+    "    Flush the Lua scripts cache. Very dangerous on replicas.",
+    "LOAD <script>",
+    "    Load a script into the scripts cache without executing it.",
+    "HELP",
+    "    Print this help.",
+]
+
+
+def sha_of(script: str) -> str:
+    """The name of a script."""
+    return _sha_of_short(script) if len(script) <= SHORT_CHARS_MAX else _digest(script)
+
+
+def _digest(script: str) -> str:
+    return hashlib.sha1(raw(script), usedforsecurity=False).hexdigest()
+
+
+_sha_of_short: Final = functools.lru_cache(SHORT_MAX)(_digest)
+
+
+class Caller(Journal):
+    """What `redis.call` reaches."""
+
+    def __init__(self, node: Any, may_write: bool) -> None:
+        super().__init__()
+        self._own = self._node = node  # from a SELECT on another one than the script's own
+        self._store: Store = node.store
+        self._may_write = may_write
+        users: Any = self._store.databases.users
+        self._users = None if users.acting is None else users  # one of them has sent the script
+        self._is_heard: bool = self._store.changes.is_heard
+
+    def call(self, words: list[str]) -> Any:
+        """Run a command. Raises RaftException."""
+        row = ROWS.get(words[0]) or ROWS.get(words[0].lower())
+        if row is None or row.level > self._store.level:
+            if words[0].lower() in OURS:
+                raise CommandError("This Redis command is not allowed from script")
+            raise CommandError("Unknown Redis command called from script")
+        if not row.least <= len(words) <= row.most:
+            raise CommandError("Wrong number of args calling Redis command from script")
+        if self._users is not None:
+            check_in_script(self._users, words)
+        if row.writes and not self._may_write:
+            raise CommandError("Write commands are not allowed from read-only scripts.")
+        if row.pages and self._may_write:
+            raise CommandError(
+                f"{row.name.upper()} gives other pages on other nodes: only EVAL_RO and EVALSHA_RO "
+                "may call it"
+            )
+        if row.selects:
+            self._node = select(self._node, words[1])
+            self._store = self._node.store
+        function = row.function
+        if self._is_heard:
+            function = self._store.changes.telling(row.name, function)
+        if self._node is not self._own and self._may_write:
+            return run_apart(self._node, function, words)
+        return function(self._node, words)
+
+    def draw(self) -> int:
+        """See `Journal`. Reads draw from the node's dice, too: nothing depends on what they get."""
+        return int(self._node.random.getrandbits(48))
+
+
+def _do_ping(node: Any, words: Words) -> Any:
+    return words[1] if len(words) > 1 else Status("PONG")
+
+
+def _do_time(node: Any, words: Words) -> list[str]:
+    seconds, ms = divmod(node.store.wall_ms, 1000)
+    return [str(seconds), str(ms * 1000)]
+
+
+def _publish(handler: Handler) -> Handler:
+    """A message of a script: how many hear it differs from node to node, so it is told 0."""
+
+    def publish(node: Any, words: Words) -> int:
+        handler(node, words)
+        return 0
+
+    return publish
+
+
+def _at_once(command: Command) -> list[Any]:
+    """The entry of a command that waits only where it says BLOCK, which no script may do."""
+    blocks: Any = marks_of(command.function).waits_if
+
+    def run(node: Any, words: Words) -> Any:
+        if blocks(words):
+            raise CommandError(f"{words[0]} command is not allowed with BLOCK option from scripts")
+        return command.function(node, words)
+
+    return [run, *command.entry[1:]]
+
+
+class Row:
+    """A command that scripts may call; `least` and `most` count words, the name included."""
+
+    def __init__(self, name: str, entry: list[Any]) -> None:
+        self.name = name
+        self.function: Handler = entry[0]
+        self.writes = "r" not in entry[1]
+        self.least: int = entry[2] + 1
+        self.most: int = entry[3] + 1 if entry[3] > 0 else SURE
+        self.level = level_of(name)
+        self.pages = name in DATA and DATA[name].pages
+        self.selects = name == "select"
+
+
+DATA: Final = {name: one for module in MODULES for name, one in module.COMMANDS.items()}
+_ENTRIES: Final[dict[str, list[Any]]] = {
+    **{name: one.entry for name, one in DATA.items() if not waits(one.function)},
+    **{name: _at_once(DATA[name]) for name in ("xread", "xreadgroup")},
+    "ping": [_do_ping, "r", 0, 1],
+    "echo": [lambda node, words: words[1], "r", 1, 1],
+    "time": [_do_time, "r", 0, 0],
+    "publish": [_publish(publishing.do_publish), "we", 2, 2],
+    "spublish": [_publish(publishing.do_spublish), "we", 2, 2],
+    "select": [lambda node, words: Status("OK"), "r", 1, 1],  # see `Caller`
+}
+ROWS: Final = {name: Row(name, entry) for name, entry in _ENTRIES.items()}
+ROWS.update({name.upper(): row for name, row in ROWS.items()})  # as most scripts write them
+
+
+def _read_shebang(script: str) -> tuple[str, bool]:
+    """The script without its first line, if that says `#!lua`, and whether it may write."""
+    found = SHEBANG.match(script) if script.startswith("#!") else None
+    if found is None:
+        return script, True
+    engine, options = found.groups()
+    if engine != "lua":
+        raise CommandError(f"Unexpected engine in script shebang: #!{engine}")
+    flags: set[str] = set()
+    for part in options.split():
+        name, _, value = part.partition("=")
+        if name != "flags":
+            raise CommandError(f"Unknown lua shebang option: {part}")
+        flags.update(filter(None, value.split(",")))
+    for flag in sorted(flags - FLAGS):
+        raise CommandError(f"Unexpected flag in script shebang: {flag}")
+    return script[found.end() :], "no-writes" not in flags
+
+
+def _run(node: Any, sha: str, script: str, words: Words, may_write: bool) -> Any:
+    count = integer(words[2])
+    text, is_free = _read_shebang(script)
+    return run(node, sha, text, count, words, may_write and is_free)
+
+
+def run(
+    node: Any,
+    sha: str,
+    text: str,
+    count: int,
+    words: Words,
+    may_write: bool,
+    function: str | None = None,
+) -> Any:
+    """Run a script, or a function of a library, for a command; `count` of its words are keys."""
+    if count > len(words) - 3:
+        raise CommandError("Number of keys can't be greater than number of args")
+    if count < 0:
+        raise CommandError("Number of keys can't be negative")
+    keys = [str(words[at]) for at in range(3, 3 + count)]
+    arguments = [str(words[at]) for at in range(3 + count, len(words))]
+    return ENGINE.run(sha, text, keys, arguments, Caller(node, may_write), function)
+
+
+def _keep(node: Any, sha: str, script: str) -> None:
+    scripts = node.store.scripts
+    if sha in scripts:
+        return
+    size = len(script)
+    if size > SCRIPTS_BYTES_MAX:
+        raise CommandError(f"a script may have {SCRIPTS_BYTES_MAX} characters, this has {size}")
+    scripts[sha] = script
+    total = sum(map(len, scripts.values()))
+    while total > SCRIPTS_BYTES_MAX:
+        total -= len(scripts.pop(next(iter(scripts))))
+
+
+@COMMANDS.write(
+    "EVAL script numkeys [key ...] [arg ...]",
+    "2.6.0",
+    "Runs a script.",
+    level=2,
+    grows=growth.of_script,
+    access="RW",
+)
+def do_eval(node: Any, words: Words) -> Any:
+    script = str(words[1])
+    sha = sha_of(script)
+    if sha not in node.store.scripts:
+        ENGINE.check(sha, _read_shebang(script)[0])
+        _keep(node, sha, script)
+    return _run(node, sha, script, words, may_write=True)
+
+
+@COMMANDS.read(
+    "EVAL_RO script numkeys [key ...] [arg ...]", "7.0.0", "Runs a script that only reads."
+)
+def do_eval_ro(node: Any, words: Words) -> Any:
+    script = str(words[1])
+    return _run(node, sha_of(script), script, words, may_write=False)
+
+
+def _found(node: Any, words: Words) -> tuple[str, str]:
+    sha = str(words[1]).lower()
+    script = node.store.scripts.get(sha)
+    if script is None:
+        raise NoScript("No matching script. Please use EVAL.")
+    return sha, script
+
+
+@COMMANDS.write(
+    "EVALSHA sha1 numkeys [key ...] [arg ...]",
+    "2.6.0",
+    "Runs a loaded script.",
+    level=2,
+    grows=growth.of_loaded,
+    access="RW",
+)
+def do_evalsha(node: Any, words: Words) -> Any:
+    return _run(node, *_found(node, words), words, may_write=True)
+
+
+@COMMANDS.read(
+    "EVALSHA_RO sha1 numkeys [key ...] [arg ...]", "7.0.0", "Runs a loaded script that only reads."
+)
+def do_evalsha_ro(node: Any, words: Words) -> Any:
+    return _run(node, *_found(node, words), words, may_write=False)
+
+
+@COMMANDS.write(
+    "SCRIPT <LOAD|EXISTS|FLUSH|KILL|HELP> [argument ...]",
+    "2.6.0",
+    "Looks after loaded scripts.",
+    level=2,
+    grows=False,
+)
+def do_script(node: Any, words: Words) -> Any:
+    scripts, name, count = node.store.scripts, option(words[1]), len(words)
+    if name == "LOAD" and count == 3:
+        script = str(words[2])
+        sha = sha_of(script)
+        ENGINE.check(sha, _read_shebang(script)[0])
+        _keep(node, sha, script)
+        return sha
+    if name == "EXISTS" and count >= 3:
+        return [int(str(sha).lower() in scripts) for sha in words[2:]]
+    if name == "FLUSH" and count <= 3:
+        if count == 3 and option(words[2]) not in ("ASYNC", "SYNC"):
+            raise CommandError("SCRIPT FLUSH only support SYNC|ASYNC option")
+        scripts.clear()
+        return Status("OK")
+    if name == "KILL" and count == 2:
+        raise NotBusy("No scripts in execution right now.")
+    if name == "HELP" and count == 2:
+        return HELP
+    if name in ("LOAD", "EXISTS", "FLUSH", "KILL", "HELP"):
+        raise arity_error(f"script|{name.lower()}")
+    raise subcommand_error("script", words[1])

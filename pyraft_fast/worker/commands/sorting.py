@@ -1,0 +1,203 @@
+"""SORT: the elements of a list or set in order, or what lies under keys that are named after them.
+
+Texts are compared by their bytes, on every node alike. A set that nothing sorts is shown in that
+order, too.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast.errors import CommandError, WrongType
+from pyraft_fast.limits import COMMAND_BYTES_MAX, MIB
+from pyraft_fast.worker.commands.strings import is_string, shown
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet
+from pyraft_fast.worker.words import Words, byte_text, integer, number, option, raw, syntax_error
+from pyraft_fast.worker.words import text as text_of
+
+COMMANDS: Final = Commands("generic")
+
+NAMES_BYTES_MAX: Final = 64 * MIB  # of keys that a command looks up: a million of them
+_NAME_BYTES: Final = 64  # what a look-up costs besides, in bytes of names
+_NOT_SCORES: Final = "One or more scores can't be converted into double"
+_PLAIN_NUMBER: Final = re.compile(
+    r"-?\d{1,99}(\.\d{1,99})?(e[-+]?\d\d?)?", re.ASCII
+).fullmatch  # what `float` reads as C does, quickly
+
+
+class _Pattern:
+    """A key with the element in place of `*`, or a field of the hash there: `key_*->field`."""
+
+    __slots__ = ("after", "before", "field", "word")
+
+    def __init__(self, word: str) -> None:
+        self.word = word
+        self.before, _, rest = word.partition("*")
+        self.after, _, self.field = rest.partition("->")
+        if not self.field:
+            self.after = rest
+
+    @property
+    def has_place(self) -> bool:
+        """Whether there is a `*`; otherwise it means nothing."""
+        return "*" in self.word
+
+    def find(self, store: Store, element: str) -> str | None:
+        """What it says of an element; `#` is the element itself."""
+        if self.word == "#":
+            return element
+        if not self.has_place:
+            return None
+        key = self.before + element + self.after
+        value = store.find(key if key.isascii() else text_of(raw(key)))
+        if self.field:
+            value = value.get(self.field) if type(value) is dict else None
+        return shown(value) if is_string(value) else None
+
+
+class _Request(NamedTuple):
+    by: _Pattern | None
+    gets: list[_Pattern]
+    start: int
+    most: int  # negative: all
+    is_descending: bool
+    is_alpha: bool
+    target: Any  # None without STORE
+
+
+def _read_request(words: Words, may_store: bool = True) -> _Request:
+    by, target, gets, start, most = None, None, [], 0, -1
+    is_descending = is_alpha = False
+    at = 2
+    while at < len(words):
+        name, left = option(words[at]), len(words) - at - 1
+        if name in ("ASC", "DESC"):
+            is_descending = name == "DESC"
+        elif name == "ALPHA":
+            is_alpha = True
+        elif name == "LIMIT" and left >= 2:
+            start, most = integer(words[at + 1]), integer(words[at + 2])
+            at += 2
+        elif name == "BY" and left:
+            by = _Pattern(str(words[at + 1]))
+            at += 1
+        elif name == "GET" and left:
+            gets.append(_Pattern(str(words[at + 1])))
+            at += 1
+        elif name == "STORE" and left and may_store:
+            target = words[at + 1]
+            at += 1
+        else:
+            raise syntax_error()
+        at += 1
+    return _Request(by, gets, start, most, is_descending, is_alpha, target)
+
+
+def _elements(value: Any) -> list[str]:
+    """What there is to sort. Raises WrongType."""
+    if value is None:
+        return []
+    if isinstance(value, (RedisList, list)):
+        return [item if type(item) is str else shown(item) for item in value]
+    if type(value) is RedisSet:
+        return [item if type(item) is str else shown(item) for item in value.items]
+    if type(value) is SortedSet:
+        return value.members(0, len(value))
+    raise WrongType
+
+
+def _score(word: str | None) -> float:
+    """A number as C reads it: blanks may stand in front, and nothing is 0."""
+    return number(word.lstrip(" \t\n\v\f\r"), _NOT_SCORES) if word else 0.0
+
+
+def _sort(store: Store, elements: list[str], request: _Request) -> None:
+    """Put the elements into order. Those with the same number go by their bytes."""
+    by, turned = request.by, request.is_descending
+    if request.is_alpha and by is not None:
+
+        def text(element: str) -> tuple[bool, str]:
+            found = by.find(store, element)
+            return found is not None, byte_text(found or "")
+
+        elements.sort(key=text, reverse=turned)
+        return
+    elements.sort(key=None if all(map(str.isascii, elements)) else byte_text, reverse=turned)
+    if request.is_alpha:
+        return
+    if by is not None:
+        elements.sort(key=lambda element: _score(by.find(store, element)), reverse=turned)
+    elif all(map(_PLAIN_NUMBER, elements)):
+        elements.sort(key=float, reverse=turned)
+    else:
+        elements.sort(key=_score, reverse=turned)
+
+
+def _sorted(store: Store, value: Any, request: _Request) -> list[str]:
+    """The elements that a request wants, in its order."""
+    elements = _elements(value)
+    size = len(elements)
+    start = min(max(request.start, 0), size)
+    stop = size if request.most < 0 else min(start + request.most, size)
+    _check_names(request, size, stop - start)
+    if request.by is None or request.by.has_place:
+        _sort(store, elements, request)
+    elif type(value) is RedisSet:
+        elements.sort(key=byte_text, reverse=request.is_descending)
+    elif request.is_descending:
+        elements.reverse()
+    return elements[start:stop]
+
+
+def _check_names(request: _Request, size: int, picked: int) -> None:
+    """Refuse what would look up keys for long: a short command may name many for each element."""
+    count = size * (_NAME_BYTES + len(request.by.word)) if request.by is not None else 0
+    count += picked * sum(_NAME_BYTES + len(get.word) for get in request.gets)
+    if count > NAMES_BYTES_MAX:
+        raise CommandError("too many elements for so many patterns: sort fewer, or use LIMIT")
+
+
+def _answer(store: Store, words: Words, request: _Request) -> list[str | None]:
+    found = _sorted(store, store.find(words[1]), request)
+    if not request.gets:
+        return list(found)
+    return [get.find(store, element) for element in found for get in request.gets]
+
+
+def _without_store(node: Any, words: Words) -> Any:
+    """Without STORE nothing is changed."""
+    request = _read_request(words)
+    return NotImplemented if request.target is not None else _answer(node.store, words, request)
+
+
+@COMMANDS.write(
+    "SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] "
+    "[STORE destination]",
+    "1.0.0",
+    "Sorts a list or set; returns or stores the result.",
+    level=2,
+    idle=_without_store,
+    access="R W",
+)
+def do_sort(node: Any, words: Words) -> Any:
+    store: Store = node.store
+    request = _read_request(words)
+    found = _answer(store, words, request)
+    if request.target is None:
+        return found
+    result = RedisList("" if word is None else word for word in found)
+    if request.gets and sum(map(len, result)) > COMMAND_BYTES_MAX:
+        raise CommandError(f"the result has more than {COMMAND_BYTES_MAX} bytes: use LIMIT")
+    return store.put_result(request.target, result)
+
+
+@COMMANDS.read(
+    "SORT_RO key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]",
+    "7.0.0",
+    "Sorts a list or set.",
+)
+def do_sort_ro(node: Any, words: Words) -> Any:
+    return _answer(node.store, words, _read_request(words, may_store=False))

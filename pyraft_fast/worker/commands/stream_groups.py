@@ -1,0 +1,412 @@
+"""Groups of consumers: who has which entries of a stream, and what becomes of them.
+
+Times are kept by the log's clock, so nobody looks idle because a wall clock was set.
+"""
+
+from __future__ import annotations
+
+import sys
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast.errors import BusyGroup, CommandError, NoGroup
+from pyraft_fast.protocol.replies import NIL_ARRAY, Status
+from pyraft_fast.worker import growth
+from pyraft_fast.worker.commands.stream_ids import read_any, read_end, read_id, read_start, shown_id
+from pyraft_fast.worker.commands.streams import shown, stream
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.types import Stream
+from pyraft_fast.worker.types.streams import UNKNOWN, Consumer, Group
+from pyraft_fast.worker.words import (
+    INT64_MAX,
+    Words,
+    arity_error,
+    byte_text,
+    cited,
+    integer,
+    option,
+    subcommand_error,
+    syntax_error,
+)
+
+COMMANDS: Final = Commands("stream")
+
+_CLAIMED: Final = 100  # entries that XAUTOCLAIM takes where nobody says how many
+_LOOKS: Final = 10  # entries that it looks at for each of them
+_HELP: Final = (
+    "XGROUP CREATE key group <id|$> [MKSTREAM] [ENTRIESREAD count]",
+    "XGROUP SETID key group <id|$> [ENTRIESREAD count]",
+    "XGROUP DESTROY key group",
+    "XGROUP CREATECONSUMER key group consumer",
+    "XGROUP DELCONSUMER key group consumer",
+)
+
+
+def no_group(key: Any, name: Any, more: str = "") -> NoGroup:
+    """A new error for a group, or its stream, that is not there."""
+    return NoGroup(f"No such key '{cited(key)}' or consumer group '{cited(name)}'{more}")
+
+
+def no_group_of_key(key: Any, name: Any) -> NoGroup:
+    """A new error for a group that a stream does not have."""
+    return NoGroup(f"No such consumer group '{cited(name)}' for key name '{cited(key)}'")
+
+
+def group_of(value: Stream | None, name: Any) -> Group | None:
+    """The group of a stream by its name."""
+    return None if value is None else value.groups.get(name)
+
+
+def consumer_of(value: Stream, group: Group, name: Any, now_ms: int) -> Consumer:
+    """A consumer that does something now, made if there is none."""
+    consumer = group.consumers.get(name)
+    if consumer is None:
+        consumer = group.consumers[name] = Consumer(name, now_ms)
+        value.note(name)
+    consumer.seen_ms = now_ms
+    return consumer
+
+
+# XGROUP
+
+
+def wrong_subcommand(words: Words) -> CommandError:
+    """A new error for what a subcommand does not take."""
+    name, command = cited(words[1]), option(words[0])
+    return CommandError(
+        f"unknown subcommand or wrong number of arguments for '{name:.128}'. Try {command} HELP."
+    )
+
+
+def _group_options(words: Words, makes: bool) -> tuple[bool, int]:
+    """Whether to make a stream, and how much a group has read."""
+    is_made, read, at = False, UNKNOWN, 5
+    while at < len(words):
+        word = option(words[at])
+        if word == "MKSTREAM" and makes:
+            is_made = True
+        elif word == "ENTRIESREAD" and at + 1 < len(words):
+            at += 1
+            read = integer(words[at])
+            if read < UNKNOWN:
+                raise CommandError("value for ENTRIESREAD must be positive or -1")
+        else:
+            raise wrong_subcommand(words)
+        at += 1
+    return is_made, read
+
+
+def _create(store: Store, words: Words) -> Any:
+    makes, read = _group_options(words, True)
+    value = _stream_of(store, words, makes)
+    if words[4] == "$":
+        last_id = 0 if value is None else value.last_id
+    else:
+        last_id = read_id(words[4])
+    if value is None:
+        value = store.data[words[2]] = Stream()
+    if words[3] in value.groups:
+        raise BusyGroup("Consumer Group name already exists")
+    value.groups[words[3]] = Group(last_id, read)
+    value.note(words[3], last_id)
+    return True
+
+
+def _stream_of(store: Store, words: Words, may_lack: bool = False) -> Stream | None:
+    value = stream(store.find_for_write(words[2]))
+    if value is None and not may_lack:
+        raise CommandError(
+            "The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to "
+            "use the MKSTREAM option to create an empty stream automatically."
+        )
+    return value
+
+
+def _known(store: Store, words: Words) -> tuple[Stream, Group]:
+    value = _stream_of(store, words)
+    group = group_of(value, words[3])
+    if value is None or group is None:
+        raise no_group_of_key(words[2], words[3])
+    return value, group
+
+
+def _set_id(store: Store, words: Words) -> Any:
+    read = _group_options(words, False)[1]
+    value, group = _known(store, words)
+    group.last_id = value.last_id if words[4] == "$" else read_any(words[4])
+    group.read = read
+    value.note(words[3], group.last_id)
+    return True
+
+
+def _destroy(store: Store, words: Words) -> Any:
+    value = _stream_of(store, words)
+    if value is None or value.groups.pop(words[3], None) is None:
+        return 0
+    value.note(words[3])
+    return 1
+
+
+def _create_consumer(store: Store, words: Words) -> Any:
+    value, group = _known(store, words)
+    if words[4] in group.consumers:
+        return 0
+    consumer_of(value, group, words[4], store.now_ms)
+    return 1
+
+
+def _delete_consumer(store: Store, words: Words) -> Any:
+    value, group = _known(store, words)
+    consumer = group.consumers.get(words[4])
+    if consumer is None:
+        return 0
+    value.note(words[4])
+    return group.remove(consumer)
+
+
+_XGROUP: Final[dict[str, tuple[Any, int, int]]] = {  # with the fewest and most words
+    "CREATE": (_create, 5, sys.maxsize),
+    "SETID": (_set_id, 5, sys.maxsize),
+    "DESTROY": (_destroy, 4, 4),
+    "CREATECONSUMER": (_create_consumer, 5, 5),
+    "DELCONSUMER": (_delete_consumer, 5, 5),
+    "HELP": (lambda store, words: [Status(line) for line in _HELP], 2, 2),
+}
+
+
+@COMMANDS.write(
+    "XGROUP <CREATE|SETID|DESTROY|CREATECONSUMER|DELCONSUMER|HELP> [key] [group] [argument ...]",
+    "5.0.0",
+    "Looks after groups of consumers.",
+    level=2,
+    grows=growth.of_verbs("CREATE", "CREATECONSUMER"),
+)
+def do_xgroup(node: Any, words: Words) -> Any:
+    name = option(words[1])
+    if name not in _XGROUP:
+        raise subcommand_error("xgroup", words[1])
+    function, least, most = _XGROUP[name]
+    if not least <= len(words) <= most:
+        raise arity_error(f"xgroup|{name.lower()}")
+    return function(node.store, words)
+
+
+# What is pending
+
+
+def _none_pending(node: Any, words: Words) -> Any:
+    group = group_of(stream(node.store.find(words[1])), words[2])
+    if group is not None and not group.deliveries.keys().isdisjoint(map(read_id, words[3:])):
+        return NotImplemented
+    return 0
+
+
+@COMMANDS.write(
+    "XACK key group id ...",
+    "5.0.0",
+    "Takes entries for done.",
+    level=2,
+    idle=_none_pending,
+    grows=False,
+)
+def do_xack(node: Any, words: Words) -> int:
+    value = stream(node.store.find_for_write(words[1]))
+    group = group_of(value, words[2])
+    if value is None or group is None:
+        return 0
+    count = 0
+    for entry_id in [read_id(word) for word in words[3:]]:
+        if group.settle(entry_id):
+            value.note("ack", entry_id)
+            count += 1
+    return count
+
+
+@COMMANDS.read(
+    "XPENDING key group [IDLE min-idle-time] [start] [end] [count] [consumer]",
+    "5.0.0",
+    "Tells which entries are not acknowledged.",
+)
+def do_xpending(node: Any, words: Words) -> Any:
+    if len(words) != 3 and not 6 <= len(words) <= 9:
+        raise syntax_error()
+    if len(words) == 3:
+        return _pending_sums(_looked_up(node, words))
+    at, idle_ms = 3, 0
+    if option(words[3]) == "IDLE":
+        at, idle_ms = 5, integer(words[4])
+        if len(words) < 8:
+            raise syntax_error()
+    count = max(integer(words[at + 2]), 0)
+    start, end = read_start(words[at]), read_end(words[at + 1])
+    group = _looked_up(node, words)
+    pending = group.pending
+    if at + 3 < len(words):
+        consumer = group.consumers.get(words[at + 3])
+        if consumer is None:
+            return []
+        pending = consumer.pending
+    found: list[Any] = []
+    now_ms = node.store.now_ms
+    for entry_id in pending.between(start, end + 1, sys.maxsize if idle_ms else count):
+        known = group.deliveries[entry_id]
+        idle = now_ms - known.time_ms
+        if idle_ms and idle < idle_ms:
+            continue
+        if len(found) == count:
+            break
+        found.append([shown_id(entry_id), known.consumer.name, max(idle, 0), known.count])
+    return found
+
+
+def _looked_up(node: Any, words: Words) -> Group:
+    group = group_of(stream(node.store.find(words[1])), words[2])
+    if group is None:
+        raise no_group(words[1], words[2])
+    return group
+
+
+def _pending_sums(group: Group) -> list[Any]:
+    blocks = group.pending.blocks
+    if not blocks:
+        return [0, None, None, NIL_ARRAY]
+    owners = sorted(group.consumers.values(), key=lambda one: byte_text(one.name))
+    sums = [[one.name, str(one.pending.size)] for one in owners if one.pending.size]
+    return [group.pending.size, shown_id(blocks[0][0]), shown_id(blocks[-1][-1]), sums]
+
+
+# Claiming
+
+
+class Claim(NamedTuple):
+    """How XCLAIM hands entries over."""
+
+    time_ms: int
+    deliveries: int  # that count from here on; UNKNOWN: one more than before
+    last_id: int
+    forces: bool  # also what is not pending
+    just_ids: bool
+
+
+def _claim_options(store: Store, words: Words, at: int) -> Claim:
+    now_ms = store.wall_ms
+    time_ms, count, last_id = now_ms, UNKNOWN, 0
+    flags = set()
+    while at < len(words):
+        word = option(words[at])
+        if word in ("FORCE", "JUSTID"):
+            flags.add(word)
+        elif word in ("IDLE", "TIME", "RETRYCOUNT", "LASTID") and at + 1 < len(words):
+            at += 1
+            if word == "LASTID":
+                last_id = read_id(words[at])
+            else:
+                number = integer(words[at], f"Invalid {word} option argument for XCLAIM")
+                if word == "RETRYCOUNT":
+                    count = max(number, UNKNOWN)
+                else:
+                    time_ms = now_ms - number if word == "IDLE" else number
+        else:
+            raise CommandError(f"Unrecognized XCLAIM option '{cited(words[at])}'")
+        at += 1
+    if not 0 <= time_ms <= now_ms:
+        time_ms = now_ms
+    return Claim(time_ms - store.shift_ms, count, last_id, "FORCE" in flags, "JUSTID" in flags)
+
+
+def _ids_in(words: Words, at: int) -> list[int]:
+    """The ids from a word on, up to what is none."""
+    found = []
+    for word in words[at:]:
+        try:
+            found.append(read_id(word))
+        except CommandError:
+            break
+    return found
+
+
+@COMMANDS.write(
+    "XCLAIM key group consumer min-idle-time id ... [IDLE ms] [TIME unix-time-milliseconds] "
+    "[RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
+    "5.0.0",
+    "Hands pending entries over to another consumer.",
+    level=2,
+    grows=False,
+)
+def do_xclaim(node: Any, words: Words) -> list[Any]:
+    store: Store = node.store
+    value = stream(store.find_for_write(words[1]))
+    group = group_of(value, words[2])
+    if value is None or group is None:
+        raise no_group(words[1], words[2])
+    idle_ms = integer(words[4], "Invalid min-idle-time argument for XCLAIM")
+    ids = _ids_in(words, 5)
+    claim = _claim_options(store, words, 5 + len(ids))
+    if claim.last_id > group.last_id:
+        group.last_id = claim.last_id
+        value.note(words[2], claim.last_id)
+    found: list[Any] = []
+    for entry_id in ids:
+        entry, known = value.entry(entry_id), group.deliveries.get(entry_id)
+        if entry is None:
+            group.settle(entry_id)
+        elif known is None and not claim.forces:
+            continue
+        elif known is None or idle_ms <= 0 or store.now_ms - known.time_ms >= idle_ms:
+            count = claim.deliveries
+            if count == UNKNOWN:
+                count = (1 if known is None else known.count) + (not claim.just_ids)
+            consumer = consumer_of(value, group, words[3], store.now_ms)
+            group.deliver(entry_id, consumer, claim.time_ms, count)
+            found.append(shown_id(entry_id) if claim.just_ids else shown(entry))
+        value.note(words[3], entry_id)
+    return found
+
+
+@COMMANDS.write(
+    "XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]",
+    "6.2.0",
+    "Hands over entries that have been pending for long.",
+    level=2,
+    grows=False,
+)
+def do_xautoclaim(node: Any, words: Words) -> list[Any]:
+    store: Store = node.store
+    idle_ms = integer(words[4], "Invalid min-idle-time argument for XAUTOCLAIM")
+    start, count, just_ids = read_start(words[5]), _CLAIMED, False
+    at = 6
+    while at < len(words):
+        word = option(words[at])
+        if word == "COUNT" and at + 1 < len(words):
+            at += 1
+            count = integer(words[at], "COUNT must be > 0")
+            if not 0 < count <= INT64_MAX // 16:
+                raise CommandError("COUNT must be > 0")
+        elif word == "JUSTID":
+            just_ids = True
+        else:
+            raise syntax_error()
+        at += 1
+    value = stream(store.find_for_write(words[1]))
+    group = group_of(value, words[2])
+    if value is None or group is None:
+        raise no_group(words[1], words[2])
+    found: list[Any] = []
+    gone: list[str] = []
+    next_id = 0
+    for looks, entry_id in enumerate(group.pending.between(start, None, count * _LOOKS + 1)):
+        if looks == count * _LOOKS or len(found) + len(gone) == count:
+            next_id = entry_id
+            break
+        entry, known = value.entry(entry_id), group.deliveries[entry_id]
+        if entry is None:
+            group.settle(entry_id)
+            gone.append(shown_id(entry_id))
+        elif idle_ms <= 0 or store.now_ms - known.time_ms >= idle_ms:
+            consumer = consumer_of(value, group, words[3], store.now_ms)
+            group.deliver(entry_id, consumer, store.now_ms, known.count + (not just_ids))
+            found.append(shown_id(entry_id) if just_ids else shown(entry))
+        else:
+            continue
+        value.note(words[3], entry_id)
+    return [shown_id(next_id), found, gone]

@@ -1,0 +1,291 @@
+"""XREAD and XREADGROUP: the entries of streams behind an id, or the next ones when they come."""
+
+from __future__ import annotations
+
+import sys
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError
+from pyraft_fast.protocol.replies import NIL_ARRAY
+from pyraft_fast.worker.commands.stream_groups import consumer_of, group_of, no_group
+from pyraft_fast.worker.commands.stream_ids import read_id, shown_id
+from pyraft_fast.worker.commands.streams import shown, stream
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.marks import mark
+from pyraft_fast.worker.records import Commands, Keys
+from pyraft_fast.worker.types import ByKey, Stream
+from pyraft_fast.worker.types.streams import ID_MAX, Entry, Group
+from pyraft_fast.worker.waiting import Wait
+from pyraft_fast.worker.weights import element
+from pyraft_fast.worker.words import Words, integer, option, syntax_error
+
+COMMANDS: Final = Commands("stream")
+
+_NEW: Final = ID_MAX  # `>`: what the group has not read
+_SAMPLES: Final = 4  # entries that are looked at to guess how long an answer is
+_WOKEN_MAX: Final = 1000  # callers that one touch of a stream lets try again
+
+
+class Asked:
+    """What the words of a command say. A group is the name of one, None for XREAD."""
+
+    __slots__ = ("consumer", "group", "ids", "is_pending", "keys", "most", "seconds")
+
+    def __init__(self) -> None:
+        self.keys: Words = ()
+        self.ids: Words = ()
+        self.most = sys.maxsize  # entries of each stream
+        self.seconds: float | None = None  # to wait; 0: for ever, None: not at all
+        self.group: Any = None
+        self.consumer: Any = None
+        self.is_pending = True  # what is delivered, until it is acknowledged
+
+
+def _next(name: str, at: int) -> int:
+    """The place of the option behind this one. What lies between may have any name."""
+    return at + (3 if name == "GROUP" else 2 if name == "COUNT" or name == "BLOCK" else 1)
+
+
+def _place(wanted: str, words: Words) -> int:
+    """Where an option stands, or the end."""
+    at, name = 1, ""
+    while at < len(words) and name != "STREAMS":
+        name = option(words[at])
+        if name == wanted:
+            return at
+        at = _next(name, at)
+    return len(words)
+
+
+def _blocks(words: Words) -> bool:
+    """Whether a caller may have to wait."""
+    return _place("BLOCK", words) < len(words)
+
+
+def _asked(words: Words, is_group: bool) -> Asked:
+    asked, at, size = Asked(), 1, len(words)
+    while True:
+        if at == size:
+            raise syntax_error()
+        word, more = option(words[at]), size - 1 - at
+        if word == "STREAMS" and more:
+            break
+        if word == "COUNT" and more:
+            asked.most = max(integer(words[at + 1]), 0) or sys.maxsize
+        elif word == "BLOCK" and more:
+            asked.seconds = _seconds(words[at + 1])
+        elif word == "GROUP" and more > 1:
+            _for_groups(word, is_group)
+            asked.group, asked.consumer = words[at + 1], words[at + 2]
+        elif word == "NOACK":
+            _for_groups(word, is_group)
+            asked.is_pending = False
+        else:
+            raise syntax_error()
+        at = _next(word, at)
+    if (size - at) % 2 == 0:
+        raise CommandError(
+            "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified."
+        )
+    if is_group and asked.group is None:
+        raise CommandError("Missing GROUP option for XREADGROUP")
+    middle = (at + 1 + size) // 2
+    asked.keys, asked.ids = words[at + 1 : middle], words[middle:]
+    return asked
+
+
+def _seconds(word: Any) -> float:
+    ms = integer(word, "timeout is not an integer or out of range")
+    if ms < 0:
+        raise CommandError("timeout is negative")
+    return ms / 1000
+
+
+def _for_groups(word: str, is_group: bool) -> None:
+    if not is_group:
+        raise CommandError(
+            f"The {word} option is only supported by XREADGROUP. You called XREAD instead."
+        )
+
+
+_KEYS: Final = Keys(behind=lambda words: _place("STREAMS", words))
+
+
+# XREAD
+
+
+def _last_id(value: Stream | None, word: Any) -> int:
+    """The id behind which XREAD reads; `$`: what is the last one now."""
+    if word == "$":
+        return 0 if value is None else value.last_id
+    if word == ">":
+        raise CommandError(
+            "The > ID can be specified only when calling XREADGROUP using the GROUP <group> "
+            "<consumer> option."
+        )
+    return read_id(word)
+
+
+@COMMANDS.read(
+    "XREAD [COUNT count] [BLOCK milliseconds] STREAMS key ... id ...",
+    "5.0.0",
+    "Returns entries behind an id, or waits for some.",
+    keys=_KEYS,
+)
+def do_xread(node: Any, words: Words) -> Any:
+    asked = _asked(words, False)
+    values, ids = [], []
+    for key, word in zip(asked.keys, asked.ids, strict=True):
+        values.append(stream(node.store.find(key)))
+        ids.append(_last_id(values[-1], word))
+    found = ByKey()
+    for key, value, last_id in zip(asked.keys, values, ids, strict=True):
+        entries = [] if value is None else value.behind(last_id, asked.most)
+        if entries:
+            found.append([key, list(map(shown, entries))])
+    if found:
+        return found
+    if asked.seconds is None:
+        return NIL_ARRAY
+    last_ids: dict[Any, int] = {}
+    for key, last_id in zip(asked.keys, ids, strict=True):
+        last_ids[key] = min(last_id, last_ids.get(key, last_id))
+
+    def room(key: Any, value: Any) -> int:
+        return 1 if type(value) is Stream and value.behind(last_ids[key], 1) else 0
+
+    again = [*words[: -len(ids)], *map(shown_id, ids)]  # `$` is what it was when this began
+    return Wait(asked.keys, asked.seconds or None, NIL_ARRAY, room=room, words=again)
+
+
+# XREADGROUP
+
+
+def _from_id(word: Any) -> int:
+    """The id behind which a consumer reads what is pending, or _NEW."""
+    if word == ">":
+        return _NEW
+    if word == "$":
+        raise CommandError(
+            "The $ ID is meaningless in the context of XREADGROUP: you want to read the history "
+            "of this consumer by specifying a proper ID, or use the > ID to get new messages. The "
+            "$ ID would just return an empty result set."
+        )
+    return read_id(word)
+
+
+def _groups(store: Store, asked: Asked) -> list[tuple[Any, Stream, Group, int]]:
+    """Each key with its stream, the group, and the id to read from. Raises CommandError."""
+    found = []
+    for at in range(len(asked.keys)):
+        key = asked.keys[at]
+        value = stream(store.find(key))
+        group = group_of(value, asked.group)
+        if value is None or group is None:
+            raise no_group(key, asked.group, " in XREADGROUP with GROUP option")
+        found.append((key, value, group, _from_id(asked.ids[at])))
+    return found
+
+
+def _wait(asked: Asked) -> Any:
+    if asked.seconds is None:
+        return NIL_ARRAY
+    name = asked.group
+
+    def room(key: Any, value: Any) -> int:
+        group = group_of(value, name) if type(value) is Stream else None
+        if group is None:
+            return sys.maxsize  # all are told that it is gone
+        new = len(value.behind(group.last_id, _WOKEN_MAX))
+        return -(-new // asked.most)  # each takes so many
+
+    seconds = asked.seconds or None
+    return Wait(asked.keys, seconds, NIL_ARRAY, takes=True, room=room, share=name)
+
+
+def _nothing_new(node: Any, words: Words) -> Any:
+    """The answer where there is nothing new."""
+    asked = _asked(words, True)
+    for _, value, group, from_id in _groups(node.store, asked):
+        if from_id != _NEW or value.behind(group.last_id, 1):
+            return NotImplemented
+    return _wait(asked)
+
+
+def _weight(node: Any, words: Words) -> int:
+    """About as many bytes as there would be, if all entries were like the next ones.
+
+    Nobody needs to know it of a few entries, as of single elements (`weights`).
+    """
+    if len(words) > 6 and option(words[4]) == "COUNT" and len(str(words[5])) == 1:
+        return 0
+    try:
+        asked = _asked(words, True)
+    except CommandError:
+        return 0
+    total = 0
+    for key in asked.keys:
+        value = node.store.data.get(key)  # as it lies there, see `Store.find`
+        group = value.groups.get(asked.group) if type(value) is Stream else None
+        if group is None:
+            continue
+        samples = value.behind(group.last_id, min(asked.most, _SAMPLES))
+        if samples:
+            weight = sum(element(word) for entry in samples for word in entry[1:])
+            total += weight * min(asked.most, len(value)) // len(samples)
+    return total
+
+
+@COMMANDS.write(
+    "XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key ... "
+    "id ...",
+    "5.0.0",
+    "Returns new entries for a consumer of a group, or waits for some.",
+    keys=_KEYS,
+    level=2,
+    idle=_nothing_new,
+    weigh=_weight,
+    grows=False,
+    access="R",
+)
+def do_xreadgroup(node: Any, words: Words) -> Any:
+    asked, store = _asked(words, True), node.store
+    found = ByKey()
+    for key, value, group, from_id in _groups(store, asked):
+        if from_id != _NEW:
+            found.append([key, _history(store, value, group, from_id, asked)])
+            continue
+        entries = value.behind(group.last_id, asked.most)
+        if entries:
+            _deliver(store, value, group, entries, asked)
+            found.append([key, [shown(entry) for entry in entries]])
+    return found or _wait(asked)
+
+
+def _deliver(store: Store, value: Stream, group: Group, entries: list[Entry], asked: Asked) -> None:
+    now_ms = store.now_ms
+    consumer = consumer_of(value, group, asked.consumer, now_ms)
+    value.read_up_to(group, entries)
+    value.note(consumer.name, group.last_id)
+    if asked.is_pending:
+        for entry in entries:
+            group.deliver(entry[0], consumer, now_ms, 1)
+
+
+def _history(store: Store, value: Stream, group: Group, from_id: int, asked: Asked) -> list[Any]:
+    """What a consumer has not acknowledged, delivered once more; nil for entries that are gone."""
+    consumer = consumer_of(value, group, asked.consumer, store.now_ms)
+    found: list[Any] = []
+    for entry_id in consumer.pending.between(from_id + 1, None, asked.most):
+        entry = value.entry(entry_id)
+        if entry is None:
+            found.append([shown_id(entry_id), NIL_ARRAY])
+            continue
+        found.append(shown(entry))
+        group.deliver(entry_id, consumer, store.now_ms, group.deliveries[entry_id].count + 1)
+        value.note(consumer.name, entry_id)
+    return found
+
+
+for _handler in (do_xread, do_xreadgroup):
+    mark(_handler, may_wait=True, waits_if=_blocks)

@@ -1,0 +1,393 @@
+"""String commands. A string is a `str`; integers are kept as their digits, as in Redis.
+
+Values that handlers stored as int, float, bool or bytes count as strings too. Lengths and
+offsets are in bytes. A command that is refused has changed nothing.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError, WrongType
+from pyraft_fast.limits import BULK_BYTES_MAX
+from pyraft_fast.worker.commands import longdouble
+from pyraft_fast.worker.commands.expiry import deadline_of
+from pyraft_fast.worker.data.store import Key, Store
+from pyraft_fast.worker.idle import missing, nothing, present
+from pyraft_fast.worker.records import PAIRS, Commands
+from pyraft_fast.worker.weights import of_old, of_old_and_new
+from pyraft_fast.worker.words import (
+    INT64_MIN,
+    NOT_INTEGER,
+    SMALL,
+    SMALL_MAX,
+    Words,
+    arity_error,
+    integer,
+    is_int64,
+    option,
+    raw,
+    syntax_error,
+    text,
+)
+
+COMMANDS: Final = Commands("string")
+
+_TIMES: Final = frozenset({"EX", "PX", "EXAT", "PXAT"})
+
+
+def shown(value: Any) -> str:
+    """A stored value as a string. Raises WrongType for a container."""
+    kind = type(value)
+    if kind is str:
+        return value  # type: ignore[no-any-return]
+    if kind is bytes:
+        return text(value)
+    if kind is bool:
+        return "1" if value else "0"
+    if kind is int or kind is float:
+        return repr(value)
+    if isinstance(value, str):
+        return str(value)
+    raise WrongType
+
+
+def is_string(value: Any) -> bool:
+    """Whether the value counts as a string."""
+    return isinstance(value, (str, int, float, bytes))
+
+
+def _old(store: Store, key: Key) -> str | None:
+    """The string at a key that is about to be written, or None."""
+    value = store.find_for_write(key)
+    if value is None or type(value) is str:
+        return value
+    return shown(value)
+
+
+@COMMANDS.read("GET key", "1.0.0", "Returns a string.")
+def do_get(node: Any, words: Words) -> Any:
+    key = words[1]
+    store: Store = node.store
+    if key in store.deadlines and not store.check_ttl(key):
+        return None
+    value = store.data.get(key)  # as it lies there, see `Store.find`
+    if type(value) is str or value is None:
+        return value
+    return shown(store.data.live(key))
+
+
+def _weigh_set(node: Any, words: Words) -> int:
+    """Only with GET it answers more than OK."""
+    has_get = any(str(word).upper() == "GET" for word in words[3:])
+    return of_old_and_new(node, words) if has_get else 0
+
+
+@COMMANDS.write(
+    "SET key value [NX|XX] [GET] [EX seconds] [PX ms] [EXAT time] [PXAT ms-time] [KEEPTTL]",
+    "1.0.0",
+    "Sets a string.",
+    weigh=_weigh_set,
+    weigh_least=4,
+)
+def do_set(node: Any, words: Words) -> Any:
+    key = words[1]
+    store: Store = node.store
+    if len(words) == 3:
+        store.data[key] = words[2]
+        if key in store.deadlines:
+            del store.deadlines[key]
+        return True
+    return _set_with_options(store, key, words)
+
+
+def _set_with_options(store: Store, key: Key, words: Words) -> Any:
+    options, unit, when = _read_options(words, 3, "set")
+    deadline = deadline_of(store, when, unit, "set") if unit else None
+    old = store.find_for_write(key)
+    reply: Any = True
+    if "GET" in options:
+        reply = None if old is None else shown(old)
+    if ("NX" in options and old is not None) or ("XX" in options and old is None):
+        return reply if "GET" in options else None
+    if deadline is not None and store.is_due(deadline):
+        store.delete(key)
+    elif "KEEPTTL" in options:
+        store.data.keep(key, words[2])
+    elif deadline is None:
+        store.put(key, words[2])
+    else:
+        store.data[key] = words[2]
+        store.set_deadline(key, deadline)
+    return reply
+
+
+def _read_options(words: Words, at: int, name: str) -> tuple[set[str], str, Any]:
+    """The options of SET or GETEX from word `at` on; the unit and word of the end, or "", None."""
+    options: set[str] = set()
+    unit, when = "", None
+    while at < len(words):
+        word = option(words[at])
+        if word in _TIMES and at + 1 < len(words) and unit in ("", word) and not options & _KEEPERS:
+            unit, when = word, words[at + 1]
+            at += 1
+        elif (
+            word in _ALLOWED[name]
+            and not options & _ALLOWED[name][word]
+            and not (unit and word in _KEEPERS)
+        ):
+            options.add(word)
+        else:
+            raise syntax_error()
+        at += 1
+    return options, unit, when
+
+
+_KEEPERS: Final = frozenset({"KEEPTTL", "PERSIST"})
+_ALLOWED: Final[dict[str, dict[str, set[str]]]] = {
+    "set": {"NX": {"XX"}, "XX": {"NX"}, "GET": set(), "KEEPTTL": set()},
+    "getex": {"PERSIST": set()},
+}
+
+
+@COMMANDS.write("SETEX key seconds value", "2.0.0", "Sets a string that ends.")
+def do_setex(node: Any, words: Words) -> Any:
+    return _set_until(node.store, words, "EX", "setex")
+
+
+@COMMANDS.write("PSETEX key milliseconds value", "2.6.0", "Sets a string that ends.")
+def do_psetex(node: Any, words: Words) -> Any:
+    return _set_until(node.store, words, "PX", "psetex")
+
+
+def _set_until(store: Store, words: Words, unit: str, name: str) -> bool:
+    deadline = deadline_of(store, words[2], unit, name)
+    store.data[words[1]] = words[3]
+    store.set_deadline(words[1], deadline)
+    return True
+
+
+@COMMANDS.write("SETNX key value", "1.0.0", "Sets a string whose key is free.", idle=present)
+def do_setnx(node: Any, words: Words) -> int:
+    store: Store = node.store
+    if store.find_for_write(words[1]) is not None:
+        return 0
+    store.put(words[1], words[2])
+    return 1
+
+
+@COMMANDS.write(
+    "GETSET key value",
+    "1.0.0",
+    "Sets a string and returns the old one.",
+    weigh=of_old_and_new,
+    access="RW",
+)
+def do_getset(node: Any, words: Words) -> Any:
+    store: Store = node.store
+    old = _old(store, words[1])
+    store.put(words[1], words[2])
+    return old
+
+
+@COMMANDS.write(
+    "GETDEL key",
+    "6.2.0",
+    "Returns a string and removes its key.",
+    idle=missing(nothing),
+    weigh=of_old,
+    grows=False,
+    access="RW",
+)
+def do_getdel(node: Any, words: Words) -> Any:
+    store: Store = node.store
+    old = _old(store, words[1])
+    if old is not None:
+        store.delete(words[1])
+    return old
+
+
+@COMMANDS.write(
+    "GETEX key [EX seconds] [PX ms] [EXAT time] [PXAT ms-time] [PERSIST]",
+    "6.2.0",
+    "Returns a string and sets its end.",
+    weigh=of_old,
+    grows=False,
+    access="RW",
+)
+def do_getex(node: Any, words: Words) -> Any:
+    store: Store = node.store
+    key = words[1]
+    options, unit, when = _read_options(words, 2, "getex")
+    old = _old(store, key)
+    if old is None:
+        return None
+    deadline = deadline_of(store, when, unit, "getex") if unit else None
+    if deadline is not None and store.is_due(deadline):
+        store.delete(key)
+    elif deadline is not None:
+        store.set_deadline(key, deadline)
+    elif "PERSIST" in options:
+        store.clear_ttl(key)
+    return old
+
+
+@COMMANDS.read("MGET key ...", "1.0.0", "Returns strings.")
+def do_mget(node: Any, words: Words) -> list[Any]:
+    find = node.store.find
+    values = []
+    for key in words[1:]:
+        value = find(key)
+        values.append(shown(value) if is_string(value) else None)
+    return values
+
+
+@COMMANDS.write("MSET key value ...", "1.0.1", "Sets strings.", keys=PAIRS)
+def do_mset(node: Any, words: Words) -> Any:
+    if len(words) % 2 == 0:
+        raise arity_error("mset")
+    store: Store = node.store
+    deadlines, data = store.deadlines, store.data
+    if deadlines:
+        for key in words[1::2]:
+            if key in deadlines:
+                del deadlines[key]
+    rest = iter(words)
+    next(rest)
+    for key, value in zip(rest, rest, strict=True):
+        data[key] = value
+    return True
+
+
+@COMMANDS.write(
+    "MSETNX key value ...", "1.0.1", "Sets strings if none of the keys exists.", keys=PAIRS
+)
+def do_msetnx(node: Any, words: Words) -> int:
+    if len(words) % 2 == 0:
+        raise arity_error("msetnx")
+    store: Store = node.store
+    if any(store.find_for_write(key) is not None for key in words[1::2]):
+        return 0
+    for key, value in zip(words[1::2], words[2::2], strict=True):
+        store.put(key, value)
+    return 1
+
+
+@COMMANDS.write("APPEND key value", "2.0.0", "Appends to a string.")
+def do_append(node: Any, words: Words) -> int:
+    store: Store = node.store
+    key = words[1]
+    old = _old(store, key)
+    if old is None:
+        store.put(key, words[2])
+        return len(raw(shown(words[2])))
+    added = shown(words[2])
+    if old.isascii() and added.isascii():
+        joined, size = old + added, len(old) + len(added)
+    else:
+        both = raw(old) + raw(added)
+        joined, size = text(both), len(both)
+    _check_size(size)
+    store.data.keep(key, joined)
+    return size
+
+
+def _check_size(size: int) -> None:
+    if size > BULK_BYTES_MAX:
+        raise CommandError("string exceeds maximum allowed size (proto-max-bulk-len)")
+
+
+@COMMANDS.read("STRLEN key", "2.2.0", "Counts the bytes of a string.", access="")
+def do_strlen(node: Any, words: Words) -> int:
+    value = node.store.find(words[1])
+    if value is None:
+        return 0
+    word = shown(value)
+    return len(word) if word.isascii() else len(raw(word))
+
+
+@COMMANDS.read("SUBSTR key start end", "1.0.0", "Returns some bytes of a string.")
+@COMMANDS.read("GETRANGE key start end", "2.4.0", "Returns some bytes of a string.")
+def do_getrange(node: Any, words: Words) -> str:
+    start, end = integer(words[2]), integer(words[3])
+    value = node.store.find(words[1])
+    data = b"" if value is None else raw(shown(value))
+    if start < 0 and end < 0 and start > end:
+        return ""
+    size = len(data)
+    start = max(start + size, 0) if start < 0 else start
+    end = max(end + size, 0) if end < 0 else end
+    return text(data[start : max(start, end + 1)])
+
+
+@COMMANDS.write("SETRANGE key offset value", "2.2.0", "Overwrites bytes of a string.")
+def do_setrange(node: Any, words: Words) -> int:
+    store: Store = node.store
+    key = words[1]
+    offset = integer(words[2])
+    if offset < 0:
+        raise CommandError("offset is out of range")
+    old = _old(store, key)
+    data = b"" if old is None else raw(old)
+    patch = raw(shown(words[3]))
+    if not patch:
+        return len(data)
+    _check_size(offset + len(patch))
+    data = data.ljust(offset, b"\0")
+    data = data[:offset] + patch + data[offset + len(patch) :]
+    store.data.keep(key, text(data))
+    return len(data)
+
+
+@COMMANDS.write("INCR key", "1.0.0", "Adds one to an integer.", access="RW")
+def do_incr(node: Any, words: Words) -> int:
+    store: Store = node.store
+    key = words[1]
+    if key in store.deadlines:
+        store.drop_due(key)
+    old = store.data.get(key)  # as it lies there, see `Store.find`
+    if old is None:
+        store.data[key] = "1"
+        return 1
+    value = integer(old if type(old) is str else shown(store.data.live(key))) + 1
+    if not is_int64(value):
+        raise CommandError("increment or decrement would overflow")
+    store.data.keep(key, SMALL[value] if 0 <= value <= SMALL_MAX else str(value))
+    return value
+
+
+@COMMANDS.write("DECR key", "1.0.0", "Subtracts one from an integer.", access="RW")
+def do_decr(node: Any, words: Words) -> int:
+    return _add(node.store, words[1], -1)
+
+
+@COMMANDS.write("INCRBY key increment", "1.0.0", "Adds to an integer.", access="RW")
+def do_incrby(node: Any, words: Words) -> int:
+    return _add(node.store, words[1], integer(words[2]))
+
+
+@COMMANDS.write("DECRBY key decrement", "1.0.0", "Subtracts from an integer.", access="RW")
+def do_decrby(node: Any, words: Words) -> int:
+    amount = integer(words[2])
+    if amount == INT64_MIN:
+        raise CommandError("decrement would overflow")
+    return _add(node.store, words[1], -amount)
+
+
+def _add(store: Store, key: Key, amount: int) -> int:
+    old = _old(store, key)
+    value = amount + (0 if old is None else integer(old, NOT_INTEGER))
+    if not is_int64(value):
+        raise CommandError("increment or decrement would overflow")
+    store.data.keep(key, str(value))
+    return value
+
+
+@COMMANDS.write("INCRBYFLOAT key increment", "2.6.0", "Adds to a number.", access="RW")
+def do_incrbyfloat(node: Any, words: Words) -> str:
+    store: Store = node.store
+    key = words[1]
+    old = _old(store, key)
+    value = longdouble.add("0" if old is None else old, words[2])
+    store.data.keep(key, value)
+    return value

@@ -1,0 +1,154 @@
+"""LCS: the longest common subsequence of two strings.
+
+A row of Redis' table differs from cell to cell by 0 or 1, so it is kept as bits, and a whole row is
+made by a few operations on integers (Hyyrö, "Bit-parallel LCS-length computation revisited").
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast.errors import CommandError
+from pyraft_fast.worker.commands.bits import bytes_of
+from pyraft_fast.worker.commands.strings import is_string
+from pyraft_fast.worker.records import Commands, Keys
+from pyraft_fast.worker.words import Words, integer, option, syntax_error, text
+
+COMMANDS: Final = Commands("string")
+
+# Redis has a table of 4 bytes for each pair, and 512 MB at most. Here a pair takes a bit, but short
+# rows cost as much as longer ones.
+CELLS_MAX: Final = 128 * 1024 * 1024
+_ROW_CELLS_MIN: Final = 512
+
+
+class _Options(NamedTuple):
+    wants_length: bool
+    wants_places: bool
+    has_lengths: bool  # of each match
+    length_min: int
+
+
+class _Match(NamedTuple):
+    """A stretch that both have, and where it begins in each."""
+
+    first: int
+    second: int
+    length: int
+
+
+def _read_options(words: Words) -> _Options:
+    flags = set()
+    length_min, at = 0, 3
+    while at < len(words):
+        name = option(words[at])
+        if name in ("LEN", "IDX", "WITHMATCHLEN"):
+            flags.add(name)
+        elif name == "MINMATCHLEN" and at + 1 < len(words):
+            length_min = max(0, integer(words[at + 1]))
+            at += 1
+        else:
+            raise syntax_error()
+        at += 1
+    if {"LEN", "IDX"} <= flags:
+        raise CommandError("If you want both the length and indexes, please just use IDX.")
+    return _Options("LEN" in flags, "IDX" in flags, "WITHMATCHLEN" in flags, length_min)
+
+
+def _rows(short: bytes, long: bytes) -> list[int]:
+    """One for each length of `short`: bit i is 0 where byte i of `long` makes them longer."""
+    places = {
+        byte: int(long[::-1].translate(_ONE_OF[byte]), 2) if long else 0 for byte in set(short)
+    }
+    every = (1 << len(long)) - 1
+    row = every
+    rows = [row]
+    for byte in short:
+        matched = row & places[byte]
+        row = ((row + matched) | (row - matched)) & every
+        rows.append(row)
+    return rows
+
+
+class _Digits(dict[int, bytes]):
+    """For each byte a table that makes 1 of it and 0 of all others."""
+
+    def __missing__(self, byte: int) -> bytes:
+        table = bytearray(b"0" * 256)
+        table[byte] = ord("1")
+        self[byte] = bytes(table)
+        return self[byte]
+
+
+_ONE_OF: Final = _Digits()
+
+
+def _matches(first: bytes, second: bytes) -> list[_Match]:
+    """The stretches of a longest common subsequence, from the end, those that Redis chooses."""
+    is_swapped = len(first) > len(second)
+    short, long = (second, first) if is_swapped else (first, second)
+    tables = [row.to_bytes(len(long) // 8 + 1, "little") for row in _rows(short, long)]
+    found: list[_Match] = []
+    run = 0  # length of the stretch that is being walked through
+    at, to = len(short), len(long)  # behind the bytes that are looked at
+    here = _count(tables[at], to)  # the length for short[:at] and long[:to]
+    above = _count(tables[at - 1], to) if at else 0  # for short[: at - 1] and long[:to]
+    while at and to:
+        if short[at - 1] == long[to - 1]:
+            run += 1
+            at, to, here = at - 1, to - 1, here - 1
+        else:
+            if run:
+                found.append(_Match(to, at, run) if is_swapped else _Match(at, to, run))
+                run = 0
+            left = here - _step(tables[at], to)
+            if above < left or (above == left and not is_swapped):  # Redis shortens the second
+                above -= _step(tables[at - 1], to)
+                to, here = to - 1, left
+                continue
+            at, here = at - 1, above
+        above = _count(tables[at - 1], to) if at else 0
+    if run:
+        found.append(_Match(to, at, run) if is_swapped else _Match(at, to, run))
+    return found
+
+
+def _step(table: bytes, to: int) -> int:
+    """1 where the byte before `to` makes the subsequence longer."""
+    return 1 - (table[(to - 1) >> 3] >> ((to - 1) & 7) & 1)
+
+
+def _count(table: bytes, to: int) -> int:
+    """The length of the subsequence with the first `to` bytes."""
+    row = int.from_bytes(table[: (to + 7) >> 3], "little") & ((1 << to) - 1)
+    return to - row.bit_count()
+
+
+@COMMANDS.read(
+    "LCS key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]",
+    "7.0.0",
+    "Returns the longest common subsequence of two strings.",
+    keys=Keys(1, 2, 1),
+)
+def do_lcs(node: Any, words: Words) -> Any:
+    values = [node.store.find(key) for key in words[1:3]]
+    if not all(value is None or is_string(value) for value in values):
+        raise CommandError("The specified keys must contain string values")
+    options = _read_options(words)
+    first, second = map(bytes_of, values)
+    short, long = sorted((first, second), key=len)
+    if max(len(short) + 1, _ROW_CELLS_MIN) * (len(long) + 1) > CELLS_MAX:
+        raise CommandError(
+            "Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len"
+        )
+    if options.wants_length:
+        return len(long) - _rows(short, long)[-1].bit_count()
+    matches = _matches(first, second)
+    if not options.wants_places:
+        return text(b"".join(first[m.first : m.first + m.length] for m in reversed(matches)))
+    shown = []
+    for match in matches:
+        if match.length >= options.length_min:
+            places = [[at, at + match.length - 1] for at in (match.first, match.second)]
+            shown.append([*places, match.length] if options.has_lengths else places)
+    return {"matches": shown, "len": sum(match.length for match in matches)}

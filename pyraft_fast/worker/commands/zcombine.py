@@ -1,0 +1,292 @@
+"""Sorted sets made of others: unions, intersections, differences, and ranges that are stored.
+
+Plain sets take part with scores of 1. Scores are added from the smallest set to the largest, as in
+Redis: the order decides the last digit of a sum.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from itertools import islice
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast.errors import CommandError, WrongType
+from pyraft_fast.worker.commands.zrange import do_zrange
+from pyraft_fast.worker.commands.zsets import zset
+from pyraft_fast.worker.data.store import Key, Store
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.types import Pairs, RedisSet, SortedSet
+from pyraft_fast.worker.words import Words, integer, number, option, positive, syntax_error
+
+COMMANDS: Final = Commands("sorted-set")
+
+Scores = Mapping[Any, float]
+Aggregate = Callable[[float, float], float]
+
+REPEATED_MAX: Final = 1_000_000  # members of sets that a command names again: about half a second
+
+
+class _Plain(Mapping[Any, float]):
+    """The members of a plain set, as they take part."""
+
+    __slots__ = ("_members",)
+
+    def __init__(self, members: RedisSet) -> None:
+        self._members = members
+
+    def __getitem__(self, member: Any) -> float:
+        if member in self._members.places:
+            return 1.0
+        raise KeyError(member)
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(self._members.items)
+
+    def __len__(self) -> int:
+        return len(self._members.items)
+
+
+class _Source(NamedTuple):
+    scores: Scores
+    weight: float
+
+
+class _Options(NamedTuple):
+    weights: list[float]
+    aggregate: Aggregate
+    has_scores: bool
+    limit: int  # 0: none
+
+
+def _sum(one: float, other: float) -> float:
+    total = one + other
+    return total if total == total else 0.0  # inf - inf
+
+
+def _min(one: float, other: float) -> float:
+    return other if other < one else one
+
+
+def _max(one: float, other: float) -> float:
+    return other if other > one else one
+
+
+_AGGREGATES: Final[dict[str, Aggregate]] = {"SUM": _sum, "MIN": _min, "MAX": _max}
+
+
+def _scores(value: Any) -> Scores:
+    """Members with scores of what lies under a key. Raises WrongType."""
+    if value is None:
+        return {}
+    if type(value) is SortedSet:
+        return value.scores
+    if type(value) is RedisSet:
+        return _Plain(value)
+    raise WrongType
+
+
+def _read_keys(words: Words, at: int) -> tuple[Words, Words]:
+    """The keys whose number is at `at`, and the options behind them."""
+    count = integer(words[at])
+    if count < 1:
+        name = str(words[0]).lower()
+        raise CommandError(f"at least 1 input key is needed for '{name}' command")
+    if count > len(words) - at - 1:
+        raise syntax_error()
+    return words[at + 1 : at + 1 + count], words[at + 1 + count :]
+
+
+def _read_options(rest: Words, count: int, allowed: frozenset[str]) -> _Options:
+    """What stands behind `count` keys."""
+    weights, has_scores, limit = [1.0] * count, False, 0
+    aggregate: Aggregate = _sum
+    at = 0
+    while at < len(rest):
+        name, left = option(rest[at]), len(rest) - at - 1
+        if name not in allowed:
+            raise syntax_error()
+        if name == "WEIGHTS" and left >= count:
+            given = rest[at + 1 : at + 1 + count]
+            weights = [number(word, "weight value is not a float") for word in given]
+            at += count
+        elif name == "AGGREGATE" and left and option(rest[at + 1]) in _AGGREGATES:
+            aggregate = _AGGREGATES[option(rest[at + 1])]
+            at += 1
+        elif name == "LIMIT" and left:
+            limit = positive(rest[at + 1], "LIMIT can't be negative")
+            at += 1
+        elif name == "WITHSCORES":
+            has_scores = True
+        else:
+            raise syntax_error()
+        at += 1
+    return _Options(weights, aggregate, has_scores, limit)
+
+
+def _union(sources: list[_Source], aggregate: Aggregate) -> dict[Any, float]:
+    result: dict[Any, float] = {}
+    for scores, weight in sources:
+        for member, score in scores.items():
+            weighed = weight * score
+            if weighed != weighed:  # 0 * inf
+                weighed = 0.0
+            old = result.get(member)
+            result[member] = weighed if old is None else aggregate(old, weighed)
+    return result
+
+
+def _inter(sources: list[_Source], aggregate: Aggregate) -> dict[Any, float]:
+    (smallest, first_weight), *others = sources
+    result: dict[Any, float] = {}
+    for member, score in smallest.items():
+        total = first_weight * score
+        if total != total:
+            total = 0.0
+        for scores, weight in others:
+            other = scores.get(member)
+            if other is None:
+                break
+            total = aggregate(total, weight * other)
+        else:
+            result[member] = total
+    return result
+
+
+def _operands(find: Callable[[Key], Any], keys: Words) -> dict[Key, Scores]:
+    """What lies under each key, each once."""
+    return {key: _scores(find(key)) for key in dict.fromkeys(keys)}
+
+
+def _combined(
+    find: Callable[[Key], Any], words: Words, at: int, combine: Callable[..., dict[Any, float]]
+) -> tuple[SortedSet, bool]:
+    """The union or intersection that a command asks for, and whether it wants scores.
+
+    A short command may name one large set again and again, so that is bounded.
+    """
+    keys, rest = _read_keys(words, at)
+    known = _operands(find, keys)
+    allowed = _STORE_OPTIONS if at == 2 else _READ_OPTIONS
+    options = _read_options(rest, len(keys), allowed)
+    if len(known) < len(keys):
+        again = sum(len(known[key]) for key in keys) - sum(map(len, known.values()))
+        if again > REPEATED_MAX:
+            raise CommandError(
+                f"sets that are named again have {again} members in all, "
+                f"more than {REPEATED_MAX}: name each once, with WEIGHTS"
+            )
+    sources = [_Source(known[key], w) for key, w in zip(keys, options.weights, strict=True)]
+    sources.sort(key=lambda source: len(source.scores))
+    return SortedSet(combine(sources, options.aggregate).items()), options.has_scores
+
+
+_STORE_OPTIONS: Final = frozenset({"WEIGHTS", "AGGREGATE"})
+_READ_OPTIONS: Final = _STORE_OPTIONS | {"WITHSCORES"}
+
+
+def _difference(
+    find: Callable[[Key], Any], words: Words, at: int, allowed: frozenset[str]
+) -> tuple[SortedSet, bool]:
+    keys, rest = _read_keys(words, at)
+    known = _operands(find, keys)
+    options = _read_options(rest, len(keys), allowed)
+    first, others = known[keys[0]], [known[key] for key in dict.fromkeys(keys[1:])]
+    kept = dict(first)
+    for other in others:  # the shorter side is walked
+        if len(other) < len(kept):
+            for member in other:
+                kept.pop(member, None)
+        else:
+            kept = {member: score for member, score in kept.items() if member not in other}
+    return SortedSet(kept.items()), options.has_scores
+
+
+def _reply(result: SortedSet, has_scores: bool) -> Any:
+    if has_scores:
+        return Pairs.of_flat(result.flat(0, len(result)))
+    return result.members(0, len(result))
+
+
+@COMMANDS.read(
+    "ZUNION numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]",
+    "6.2.0",
+    "Members of any of the sets.",
+)
+def do_zunion(node: Any, words: Words) -> Any:
+    return _reply(*_combined(node.store.find, words, 1, _union))
+
+
+@COMMANDS.read(
+    "ZINTER numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]",
+    "6.2.0",
+    "Members that all sets share.",
+)
+def do_zinter(node: Any, words: Words) -> Any:
+    return _reply(*_combined(node.store.find, words, 1, _inter))
+
+
+@COMMANDS.read("ZDIFF numkeys key ... [WITHSCORES]", "6.2.0", "Members of the first set alone.")
+def do_zdiff(node: Any, words: Words) -> Any:
+    return _reply(*_difference(node.store.find, words, 1, frozenset({"WITHSCORES"})))
+
+
+@COMMANDS.write(
+    "ZUNIONSTORE destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>]",
+    "2.0.0",
+    "Stores a union of sorted sets.",
+    level=2,
+    access="W R",
+)
+def do_zunionstore(node: Any, words: Words) -> int:
+    store: Store = node.store
+    return store.put_result(words[1], _combined(store.find_for_write, words, 2, _union)[0])
+
+
+@COMMANDS.write(
+    "ZINTERSTORE destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>]",
+    "2.0.0",
+    "Stores an intersection of sorted sets.",
+    level=2,
+    access="W R",
+)
+def do_zinterstore(node: Any, words: Words) -> int:
+    store: Store = node.store
+    return store.put_result(words[1], _combined(store.find_for_write, words, 2, _inter)[0])
+
+
+@COMMANDS.write(
+    "ZDIFFSTORE destination numkeys key ...",
+    "6.2.0",
+    "Stores a difference of sorted sets.",
+    level=2,
+    access="W R",
+)
+def do_zdiffstore(node: Any, words: Words) -> int:
+    store: Store = node.store
+    return store.put_result(words[1], _difference(store.find_for_write, words, 2, frozenset())[0])
+
+
+@COMMANDS.read("ZINTERCARD numkeys key ... [LIMIT limit]", "7.0.0", "Counts what all sets share.")
+def do_zintercard(node: Any, words: Words) -> int:
+    keys, rest = _read_keys(words, 1)
+    known = _operands(node.store.find, keys)
+    limit = _read_options(rest, len(keys), frozenset({"LIMIT"})).limit
+    smallest, *others = sorted(known.values(), key=len)
+    shared = (member for member in smallest if all(member in other for other in others))
+    return sum(1 for _ in islice(shared, limit or None))
+
+
+@COMMANDS.write(
+    "ZRANGESTORE destination source min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]",
+    "6.2.0",
+    "Stores a range of a sorted set.",
+    level=2,
+    access="W R",
+)
+def do_zrangestore(node: Any, words: Words) -> int:
+    if any(option(word) == "WITHSCORES" for word in words[5:]):
+        raise syntax_error()
+    store: Store = node.store
+    members = do_zrange(node, words[1:])
+    source = zset(store.find(words[2])) or SortedSet()
+    return store.put_result(words[1], SortedSet((name, source.scores[name]) for name in members))

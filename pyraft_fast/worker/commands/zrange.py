@@ -1,0 +1,273 @@
+"""Ranges of sorted sets, by rank, by score and by lexical order: reading, counting, removing.
+
+Every range is turned into (start, stop) places first; the rest is the same for all commands.
+"""
+
+from __future__ import annotations
+
+import re
+from math import inf
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast.errors import CommandError
+from pyraft_fast.worker.commands.lists import clip
+from pyraft_fast.worker.commands.zsets import zset
+from pyraft_fast.worker.data.store import Key, Store
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.types import Pairs, SortedSet
+from pyraft_fast.worker.words import (
+    FLOAT_CHARS_MAX,
+    Words,
+    byte_text,
+    integer,
+    number,
+    option,
+    syntax_error,
+)
+
+COMMANDS: Final = Commands("sorted-set")
+
+_NOT_FLOAT: Final = "min or max is not a float"
+_DECIMAL: Final = re.compile(r"\s*[-+]?(\d+(\.\d*)?|\.\d+)([eE][-+]?\d+)?", re.ASCII)
+_HEXADECIMAL: Final = re.compile(
+    r"\s*[-+]?0x([\da-f]+(\.[\da-f]*)?|\.[\da-f]+)(p[-+]?\d+)?", re.ASCII | re.IGNORECASE
+)
+_NOT_LEX: Final = "min or max not valid string range item"
+
+
+class _Bound(NamedTuple):
+    """One end of a range; `open` leaves the value itself out."""
+
+    value: Any
+    open: bool
+
+
+class _Options(NamedTuple):
+    by: str  # "RANK", "SCORE" or "LEX"
+    backwards: bool
+    scores: bool
+    offset: int
+    most: int  # negative: all
+
+
+def _score_bound(word: Any) -> _Bound:
+    text = str(word)
+    if text.startswith("("):
+        return _Bound(_loose_number(text[1:]), True)
+    return _Bound(_loose_number(text), False)
+
+
+def _loose_number(text: str) -> float:
+    """A score as Redis reads it in ranges: up to a NUL, nothing is 0, too large is infinite."""
+    text = text.partition("\0")[0]
+    if not text:
+        return 0.0
+    if len(text) > FLOAT_CHARS_MAX:
+        raise CommandError(_NOT_FLOAT)
+    try:
+        return number(text.lstrip(" \t\n\v\f\r"), _NOT_FLOAT)
+    except CommandError:
+        if _DECIMAL.fullmatch(text):
+            return float(text)
+        if _HEXADECIMAL.fullmatch(text):  # too large, or `number` had read it
+            return -inf if text.lstrip().startswith("-") else inf
+        raise
+
+
+def _lex_bound(word: Any) -> _Bound:
+    text = str(word)
+    if text in ("-", "+"):
+        return _Bound(None, text == "+")
+    if text[:1] not in ("(", "["):
+        raise CommandError(_NOT_LEX)
+    return _Bound(byte_text(text[1:]), text[0] == "(")
+
+
+def _score_places(value: SortedSet, low: _Bound, high: _Bound) -> tuple[int, int]:
+    return (
+        value.place_of_score(low.value, above=low.open),
+        value.place_of_score(high.value, above=not high.open),
+    )
+
+
+def _lex_places(value: SortedSet, low: _Bound, high: _Bound) -> tuple[int, int]:
+    def place(bound: _Bound, above: bool) -> int:
+        if bound.value is None:
+            return len(value) if bound.open else 0
+        return value.place_of_key(bound.value, above)
+
+    return place(low, low.open), place(high, not high.open)
+
+
+def _read_options(words: Words, by: str, backwards: bool, modern: bool) -> _Options:
+    """The words behind min and max; `modern` allows ZRANGE's BYSCORE, BYLEX and REV."""
+    scores, offset, count, chosen, turned = False, 0, -1, not modern, not modern
+    at = 4
+    while at < len(words):
+        name = option(words[at])
+        if name == "WITHSCORES":
+            scores = True
+        elif name == "LIMIT" and at + 2 < len(words):
+            offset, count = integer(words[at + 1]), integer(words[at + 2])
+            at += 2
+        elif not chosen and name in ("BYSCORE", "BYLEX"):
+            by, chosen = name[2:], True
+        elif not turned and name == "REV":
+            backwards = turned = True
+        else:
+            raise syntax_error()
+        at += 1
+    if count != -1 and by == "RANK":
+        raise CommandError(
+            "syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX"
+        )
+    if scores and by == "LEX":
+        raise CommandError("syntax error, WITHSCORES not supported in combination with BYLEX")
+    return _Options(by, backwards, scores, offset, count)
+
+
+def _range(node: Any, words: Words, by: str, backwards: bool, modern: bool = False) -> Any:
+    options = _read_options(words, by, backwards, modern)
+    low, high = words[2], words[3]
+    if options.by == "RANK":
+        return _by_rank(node, words[1], integer(low), integer(high), options)
+    if options.backwards:
+        low, high = high, low
+    read, locate = _BOUNDS[options.by]
+    bounds = read(low), read(high)
+    value = zset(node.store.find(words[1]))
+    if value is None or options.offset < 0:
+        return []
+    start, stop = locate(value, *bounds)
+    if start >= stop:
+        return []
+    if options.backwards:
+        stop -= options.offset
+        start = start if options.most < 0 else max(start, stop - options.most)
+    else:
+        start += options.offset
+        stop = stop if options.most < 0 else min(stop, start + options.most)
+    return _shown(value, start, stop, options)
+
+
+def _by_rank(node: Any, key: Key, first: int, last: int, options: _Options) -> Any:
+    value = zset(node.store.find(key))
+    if value is None:
+        return []
+    start, stop = clip(first, last, len(value))
+    if options.backwards:
+        start, stop = len(value) - stop, len(value) - start
+    return _shown(value, start, stop, options)
+
+
+def _shown(value: SortedSet, start: int, stop: int, options: _Options) -> Any:
+    if start >= stop:
+        return []
+    if options.scores:
+        return Pairs.of_flat(value.flat(start, stop, options.backwards))
+    return value.members(start, stop, options.backwards)
+
+
+_BOUNDS: Final[dict[str, tuple[Any, Any]]] = {
+    "SCORE": (_score_bound, _score_places),
+    "LEX": (_lex_bound, _lex_places),
+}
+
+
+@COMMANDS.read(
+    "ZRANGE key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
+    "1.2.0",
+    "Returns a range.",
+)
+def do_zrange(node: Any, words: Words) -> Any:
+    return _range(node, words, "RANK", backwards=False, modern=True)
+
+
+@COMMANDS.read("ZREVRANGE key start stop [WITHSCORES]", "1.2.0", "Range from the highest score.")
+def do_zrevrange(node: Any, words: Words) -> Any:
+    return _range(node, words, "RANK", backwards=True)
+
+
+@COMMANDS.read(
+    "ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]", "1.0.5", "Range by score."
+)
+def do_zrangebyscore(node: Any, words: Words) -> Any:
+    return _range(node, words, "SCORE", backwards=False)
+
+
+@COMMANDS.read(
+    "ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]",
+    "2.2.0",
+    "Range by score, down.",
+)
+def do_zrevrangebyscore(node: Any, words: Words) -> Any:
+    return _range(node, words, "SCORE", backwards=True)
+
+
+@COMMANDS.read("ZRANGEBYLEX key min max [LIMIT offset count]", "2.8.9", "Range by bytes.")
+def do_zrangebylex(node: Any, words: Words) -> Any:
+    return _range(node, words, "LEX", backwards=False)
+
+
+@COMMANDS.read("ZREVRANGEBYLEX key max min [LIMIT offset count]", "2.8.9", "Range by bytes, down.")
+def do_zrevrangebylex(node: Any, words: Words) -> Any:
+    return _range(node, words, "LEX", backwards=True)
+
+
+def _count(node: Any, words: Words, by: str) -> int:
+    read, locate = _BOUNDS[by]
+    bounds = read(words[2]), read(words[3])
+    value = zset(node.store.find(words[1]))
+    if value is None:
+        return 0
+    start, stop = locate(value, *bounds)
+    return int(max(0, stop - start))
+
+
+@COMMANDS.read("ZCOUNT key min max", "2.0.0", "Counts the members in a range of scores.")
+def do_zcount(node: Any, words: Words) -> int:
+    return _count(node, words, "SCORE")
+
+
+@COMMANDS.read("ZLEXCOUNT key min max", "2.8.9", "Counts the members in a lexical range.")
+def do_zlexcount(node: Any, words: Words) -> int:
+    return _count(node, words, "LEX")
+
+
+def _remove(store: Store, key: Key, value: SortedSet, start: int, stop: int) -> int:
+    if start >= stop:
+        return 0
+    removed = value.delete(start, stop)
+    if not value.scores:
+        store.delete(key)
+    return removed
+
+
+@COMMANDS.write(
+    "ZREMRANGEBYRANK key start stop", "2.0.0", "Removes a range of places.", grows=False
+)
+def do_zremrangebyrank(node: Any, words: Words) -> int:
+    first, last = integer(words[2]), integer(words[3])
+    value = zset(node.store.find_for_write(words[1]))
+    if value is None:
+        return 0
+    return _remove(node.store, words[1], value, *clip(first, last, len(value)))
+
+
+def _remove_by(node: Any, words: Words, by: str) -> int:
+    read, locate = _BOUNDS[by]
+    bounds = read(words[2]), read(words[3])
+    value = zset(node.store.find_for_write(words[1]))
+    if value is None:
+        return 0
+    return _remove(node.store, words[1], value, *locate(value, *bounds))
+
+
+@COMMANDS.write("ZREMRANGEBYSCORE key min max", "1.2.0", "Removes a range of scores.", grows=False)
+def do_zremrangebyscore(node: Any, words: Words) -> int:
+    return _remove_by(node, words, "SCORE")
+
+
+@COMMANDS.write("ZREMRANGEBYLEX key min max", "2.8.9", "Removes a lexical range.", grows=False)
+def do_zremrangebylex(node: Any, words: Words) -> int:
+    return _remove_by(node, words, "LEX")

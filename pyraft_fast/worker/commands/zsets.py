@@ -1,0 +1,263 @@
+"""Sorted set commands that write, and the lookups of single members. Ranges are in zrange.py.
+
+Ties are ordered by the members' bytes, so nothing here depends on the order of arrival. A
+sorted set whose last member goes is removed.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast._resp import float_digits
+from pyraft_fast.errors import CommandError, WrongType
+from pyraft_fast.worker.commands.picks import pick_places
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.idle import has_none, missing
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.types import Pairs, SortedSet
+from pyraft_fast.worker.weights import of_highest, of_lowest
+from pyraft_fast.worker.words import (
+    INT64_MAX,
+    OUT_OF_RANGE,
+    Words,
+    count_of,
+    glob,
+    number,
+    option,
+    positive,
+    read_cursor,
+    read_scan,
+    syntax_error,
+)
+
+COMMANDS: Final = Commands("sorted-set")
+
+_LOOKED_UP_MAX: Final = 100  # one in so many members by its place; for more all are listed
+_ZADD_OPTIONS: Final = frozenset({"NX", "XX", "GT", "LT", "CH", "INCR"})
+
+
+def zset(value: Any) -> SortedSet | None:
+    """`value` as a sorted set, or None. Raises WrongType."""
+    if value is None or type(value) is SortedSet:
+        return value
+    raise WrongType
+
+
+@COMMANDS.write("ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member ...", "1.2.0", "Adds members.")
+def do_zadd(node: Any, words: Words) -> Any:
+    store: Store = node.store
+    key = words[1]
+    if len(words) != 4 or option(words[2]) in _ZADD_OPTIONS:
+        return _zadd_with_options(store, words)
+    score = number(words[2])
+    value = store.lend(key)
+    if type(value) is not SortedSet or key in store.deadlines:
+        value = zset(store.find_for_write(key))
+        if value is None:
+            value = store.data[key] = SortedSet()
+    return 1 if value.add(words[3], score) else 0
+
+
+def _zadd_options(words: Words) -> tuple[set[str], int]:
+    """The options of ZADD and the place of the first score."""
+    at = 2
+    options: set[str] = set()
+    while at < len(words) and option(words[at]) in _ZADD_OPTIONS:
+        options.add(option(words[at]))
+        at += 1
+    if (len(words) - at) % 2 or at == len(words):
+        raise syntax_error()
+    if {"NX", "XX"} <= options:
+        raise CommandError("XX and NX options at the same time are not compatible")
+    if {"GT", "LT"} <= options or ("NX" in options and options & {"GT", "LT"}):
+        raise CommandError("GT, LT, and/or NX options at the same time are not compatible")
+    if "INCR" in options and len(words) - at > 2:
+        raise CommandError("INCR option supports a single increment-element pair")
+    return options, at
+
+
+def _zadd_with_options(store: Store, words: Words) -> Any:
+    options, at = _zadd_options(words)
+    pairs = [(words[i + 1], number(words[i])) for i in range(at, len(words), 2)]
+    value = zset(store.find_for_write(words[1]))
+    if value is None:
+        if "XX" in options:
+            return None if "INCR" in options else 0
+        value = SortedSet()
+    added = changed = 0
+    result: float | None = None
+    for member, amount in pairs:
+        old = value.score(member)
+        score = amount + old if "INCR" in options and old is not None else amount
+        if score != score:
+            raise CommandError("resulting score is not a number (NaN)")
+        if not _allowed(options, old, score):
+            continue
+        result = score
+        changed += old != score
+        added += value.add(member, score)
+    if len(value):
+        store.data[words[1]] = value
+    if "INCR" in options:
+        return result
+    return changed if "CH" in options else added
+
+
+def _allowed(options: set[str], old: float | None, score: float) -> bool:
+    if old is None:
+        return "XX" not in options
+    return not (
+        "NX" in options or ("GT" in options and score <= old) or ("LT" in options and score >= old)
+    )
+
+
+@COMMANDS.write("ZINCRBY key increment member", "1.2.0", "Adds to a score.", access="RW")
+def do_zincrby(node: Any, words: Words) -> float:
+    store, key, member = node.store, words[1], words[3]
+    if option(words[2]) in _ZADD_OPTIONS:  # it is ZADD with INCR, in Redis
+        raise syntax_error()
+    amount = number(words[2])
+    value = zset(store.find_for_write(key)) or SortedSet()
+    score = amount + (value.score(member) or 0.0)
+    if score != score:
+        raise CommandError("resulting score is not a number (NaN)")
+    value.add(member, score)
+    store.data[key] = value
+    return score
+
+
+def _scores(value: Any) -> dict[Any, float]:
+    found = zset(value)
+    return {} if found is None else found.scores
+
+
+@COMMANDS.write(
+    "ZREM key member ...", "1.2.0", "Removes members.", idle=has_none(_scores), grows=False
+)
+def do_zrem(node: Any, words: Words) -> int:
+    store: Store = node.store
+    value = zset(store.find_for_write(words[1]))
+    if value is None:
+        return 0
+    removed = sum(value.discard(member) for member in words[2:])
+    if not value.scores:
+        store.delete(words[1])
+    return removed
+
+
+@COMMANDS.read("ZSCORE key member", "1.2.0", "Returns a score.")
+def do_zscore(node: Any, words: Words) -> float | None:
+    value = zset(node.store.find(words[1]))
+    return None if value is None else value.score(words[2])
+
+
+@COMMANDS.read("ZMSCORE key member ...", "6.2.0", "Returns scores.")
+def do_zmscore(node: Any, words: Words) -> list[float | None]:
+    value = zset(node.store.find(words[1])) or SortedSet()
+    return [value.score(member) for member in words[2:]]
+
+
+@COMMANDS.read("ZCARD key", "1.2.0", "Counts the members.", access="")
+def do_zcard(node: Any, words: Words) -> int:
+    value = zset(node.store.find(words[1]))
+    return 0 if value is None else len(value)
+
+
+@COMMANDS.read("ZRANK key member", "2.0.0", "Place from the lowest score.")
+def do_zrank(node: Any, words: Words) -> int | None:
+    value = zset(node.store.find(words[1]))
+    return None if value is None else value.rank(words[2])
+
+
+@COMMANDS.read("ZREVRANK key member", "2.0.0", "Place from the highest score.")
+def do_zrevrank(node: Any, words: Words) -> int | None:
+    value = zset(node.store.find(words[1]))
+    rank = None if value is None else value.rank(words[2])
+    return None if value is None or rank is None else len(value) - 1 - rank
+
+
+@COMMANDS.write(
+    "ZPOPMIN key [count]",
+    "5.0.0",
+    "Removes the members with the lowest scores.",
+    idle=missing(list),
+    weigh=of_lowest,
+    grows=False,
+    access="RW",
+)
+def do_zpopmin(node: Any, words: Words) -> Any:
+    return _pop(node.store, words, 0)
+
+
+@COMMANDS.write(
+    "ZPOPMAX key [count]",
+    "5.0.0",
+    "Removes the members with the highest scores.",
+    idle=missing(list),
+    weigh=of_highest,
+    grows=False,
+    access="RW",
+)
+def do_zpopmax(node: Any, words: Words) -> Any:
+    return _pop(node.store, words, -1)
+
+
+def _pop(store: Store, words: Words, place: int) -> Any:
+    """Pop from one end; [member, score] without a count, pairs with one."""
+    if len(words) > 3:
+        raise syntax_error()
+    count = 1 if len(words) == 2 else positive(words[2])
+    key = words[1]
+    value = zset(store.find_for_write(key))
+    if not value:
+        return []
+    if len(words) == 2:
+        reply: Any = list(value.pop_at(place))
+    else:
+        reply = Pairs([value.pop_at(place) for _ in range(min(count, len(value)))])
+    if not value.scores:
+        store.delete(key)
+    return reply
+
+
+@COMMANDS.read("ZRANDMEMBER key [count] [WITHSCORES]", "6.2.0", "Returns random members.")
+def do_zrandmember(node: Any, words: Words) -> Any:
+    count = count_of(words[2]) if len(words) > 2 else 1
+    if len(words) > 4 or (len(words) == 4 and option(words[3]) != "WITHSCORES"):
+        raise syntax_error()
+    if len(words) == 4 and abs(count) > INT64_MAX // 2:
+        raise CommandError(OUT_OF_RANGE)
+    value = zset(node.store.find(words[1])) or SortedSet()
+    if len(words) == 2:
+        if not value:
+            return None
+        place = int(node.random.random() * len(value))
+        return value.members(place, place + 1)[0]
+    places = pick_places(node, len(value), count)
+    if len(places) > len(value) // _LOOKED_UP_MAX:
+        members = value.members(0, len(value))
+        members = [members[place] for place in places]
+    else:
+        members = [value.members(place, place + 1)[0] for place in places]
+    if len(words) == 3:
+        return members
+    return Pairs((member, value.scores[member]) for member in members)
+
+
+@COMMANDS.read(
+    "ZSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Walks through members.", pages=True
+)
+def do_zscan(node: Any, words: Words) -> list[Any]:
+    store: Store = node.store
+    cursor = read_cursor(words[2])
+    value = zset(store.find(words[1]))
+    if value is None:
+        return ["0", []]
+    pattern, count, _ = read_scan(words, 3)
+    after, members = store.scans.elements(words[1], value, cursor, count)
+    matches = glob(pattern)
+    reply: list[Any] = []
+    for member in members:
+        if matches(member):
+            reply += (member, float_digits(value.scores[member]))  # a text in RESP3, too
+    return [str(after), reply]

@@ -1,0 +1,1 @@
+"""The replicated state: the store, its databases and their form in snapshots."""

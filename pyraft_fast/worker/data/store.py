@@ -1,0 +1,502 @@
+"""The state machine's data: keys, their values and deadlines, and the time handlers see.
+
+Time is given, never read: `begin` sets it from the log entry about to be applied and removes keys
+that are due, so all nodes remove the same keys at the same place in the log. A read may run at a
+later time (`begin_read`); it hides what is due and removes nothing.
+
+There are two clocks. The log's own, `now_ms`, runs at true speed and never goes back. The wall
+clock is `shift_ms` ahead of it, which the members correct when their clocks say so. `EX 10` ends by
+the first, whatever becomes of the second; `EXAT` ends by the second. A deadline is a number of
+milliseconds: of the log's clock, or if negative, of the wall clock.
+
+Invariants: `data` and `deadlines` stay the same objects for the store's life, and note what is
+touched in them while the store's notes are on (`_digest`). Each deadline has at least one item in
+the heap of its clock, at its own place or before it: when a key's end is put off, as sessions do
+with each request, its item stays. It goes to its place when it is met. Other stale items are
+dropped then, and a heap is rebuilt before it grows past twice the deadlines.
+
+A `Store` is database 0 with all that databases share. Each other one is a store that belongs to it
+(`databases`).
+"""
+
+from __future__ import annotations
+
+import heapq
+import sys
+from collections.abc import Callable, Iterator, MutableMapping
+from typing import Any, Final
+
+from pyraft_fast import _digest
+from pyraft_fast._entry import Packed
+from pyraft_fast.errors import CommandError
+from pyraft_fast.limits import WARM_MAX
+from pyraft_fast.worker.data.agreement import Agreement
+from pyraft_fast.worker.data.chores import Chores
+from pyraft_fast.worker.data.codes import (
+    ABSENT,
+    HASH,
+    LIBRARY,
+    LIST,
+    PLAIN,
+    SCRIPT,
+    SET,
+    SORTED_SET,
+    WATCH,
+    freeze,
+    thaw,
+)
+from pyraft_fast.worker.data.databases import Databases
+from pyraft_fast.worker.data.libraries import Libraries
+from pyraft_fast.worker.data.scans import Scans
+from pyraft_fast.worker.data.watches import LEVEL as WATCH_LEVEL
+from pyraft_fast.worker.data.watches import Watches
+from pyraft_fast.worker.notifications.changes import Changes
+from pyraft_fast.worker.notifications.channels import Channels
+from pyraft_fast.worker.types import LongList, RedisList, RedisSet, SortedSet, Stream, TreeNode
+from pyraft_fast.worker.types.sets import Members
+
+Key = Any  # clients' are str; a program's own calls may name others, such as bytes
+Due = tuple[int, str, Key]
+
+_HEAP_SPARE: Final = 64
+COOLED_AT_ONCE: Final = 1000  # collections: some milliseconds
+DUE_MAX: Final = 1000  # keys that an entry removes because they are due: about a millisecond
+
+_digest.know(RedisList, _digest.RUN)
+_digest.know(LongList, _digest.BLOCKS)
+_digest.know_long(LongList)
+_digest.know(RedisSet, _digest.ITEMS)
+_digest.know(Members, _digest.ITEMS)
+_digest.know(SortedSet, _digest.SCORES)
+_digest.know(Stream, _digest.ITEMS)
+_digest.know(TreeNode, _digest.TREE)
+for _kind, _code in (
+    (str, PLAIN), (list, PLAIN), (dict, HASH),
+    (RedisList, LIST), (RedisSet, SET), (SortedSet, SORTED_SET),
+):  # fmt: skip
+    _digest.pack_as(_kind, _code)
+
+
+def due_item(deadline: int, key: Key) -> Due:
+    """A deadline for a heap. Keys with the same one go in an order that all nodes share."""
+    return abs(deadline), key if type(key) is str else repr(key), key
+
+
+class Store:
+    """Everything a snapshot holds. Not thread-safe: the caller holds the data lock.
+
+    One with a `main` store is database `number` of the node that has that one, or has a name there.
+    """
+
+    __slots__ = (
+        "_dates", "_heap", "_others", "agreed", "agreement", "changes", "channels", "chores",
+        "data", "databases", "deadlines", "level", "libraries", "notes", "now_ms", "number",
+        "removed", "scans", "scripts", "shift_ms", "ttl", "version", "watches",
+    )  # fmt: skip
+
+    def __init__(self, main: Store | None = None, number: int | str = 0) -> None:
+        self.number = number
+        self.notes = _digest.Notes()
+        self.data = _digest.Keyspace(self.notes)
+        self.deadlines = _digest.Keyspace(self.notes)  # key -> deadline, see above
+        self.data.live_by(self.deadlines)
+        self.data.pack(WARM_MAX if main is None else main.data.warm_max)
+        self.removed = 0  # keys that were removed because they were due
+        self.now_ms = 0
+        self.shift_ms = 0
+        self.agreement = Agreement()  # what commands mean from here on
+        self.agreed: Callable[[], None] | None = None  # called when that changed
+        self.level = 1  # of it, for who asks for each command
+        self.version = 0  # the index of the log entry that `data` is at, on every node alike
+        self.ttl = TtlView(self)
+        self.chores = Chores()
+        self.scans = Scans(self)
+        self.channels = Channels()  # whom PUBLISH reaches on this node
+        self.changes = Changes(self.channels)  # whom it tells what commands do to keys
+        self.scripts: dict[str, str] = {}  # that EVALSHA finds
+        self.libraries = Libraries()  # that FCALL finds
+        self.watches = Watches(self)
+        self._others: dict[int | str, Store] = {}  # the other databases, by number or name
+        if main is None:
+            self.databases = Databases(self, self._others)
+        else:
+            self.databases = main.databases
+            self.chores, self.channels, self.scripts = main.chores, main.channels, main.scripts
+            self.changes, self.libraries = main.changes, main.libraries
+            self.watches.counts = lambda: main.watches.counts()
+        self._heap: list[Due] = []  # by the log's clock
+        self._dates: list[Due] = []  # by the wall clock
+
+    def agree(self, agreement: Agreement) -> None:
+        """From here on commands mean what this says."""
+        self.agreement = agreement
+        self.level = agreement.level
+        self.shift_ms = agreement.shift_ms
+        if self.agreed is not None:
+            self.agreed()
+
+    def begin(self, time_ms: int) -> None:
+        """Start applying an entry stamped `time_ms`: set the time, remove keys that are due by it.
+
+        At level 1 all of them go at once, later at most DUE_MAX with each entry: who asks for one
+        of the others finds nothing.
+        """
+        self.now_ms = time_ms
+        self.version += 1
+        self.grow()
+        for other in self._others.values():
+            other.grow()
+        if self.may_have_due():
+            count_max = DUE_MAX if self.level > 1 else sys.maxsize
+            self.databases.remove_due(count_max - self.remove_due(count_max))
+
+    def grow(self) -> None:
+        """Make room for more keys bit by bit: for millions Python would take a second at once."""
+        if len(self.data):
+            self.data.grow()
+            self.deadlines.grow()
+
+    def may_have_due(self) -> bool:
+        """Whether some key of any database may be due. Database 0 says so without a long look."""
+        time_ms, wall_ms = self.now_ms, self.now_ms + self.shift_ms
+        if self._has_item(time_ms, wall_ms):
+            return True
+        return any(other._has_item(time_ms, wall_ms) for other in self._others.values())
+
+    def _has_item(self, time_ms: int, wall_ms: int) -> bool:
+        if self._heap and self._heap[0][0] <= time_ms:
+            return True
+        return len(self._dates) > 0 and self._dates[0][0] <= wall_ms
+
+    def begin_read(self, time_ms: int) -> None:
+        """Start a read at `time_ms`; what is due is hidden and stays for the log to remove."""
+        self.now_ms = time_ms
+
+    def catch_up(self) -> None:
+        """Before a handler looks at `data` itself: remove all that is due."""
+        self.remove_due(sys.maxsize)
+
+    def remove_due(self, count_max: int) -> int:
+        """Remove keys that are due, at most so many; returns how many there were."""
+        count = 0
+        self.notes.is_behind = False
+        for heap, now in ((self._heap, self.now_ms), (self._dates, self.wall_ms)):
+            while heap and heap[0][0] <= now:
+                at = self._first(heap)
+                if at is None or at > now:
+                    break
+                if count == count_max:
+                    self.notes.is_behind = True
+                    return count
+                self._remove(heapq.heappop(heap)[2])
+                count += 1
+        return count
+
+    def _first(self, heap: list[Due]) -> int | None:
+        """The earliest deadline by the clock of a heap. The first item is that of its key then."""
+        sign = 1 if heap is self._heap else -1
+        while heap:
+            at, _, key = heap[0]
+            deadline = self.deadlines.get(key)
+            if deadline == sign * at:
+                return at
+            if deadline is not None and sign * deadline > at:
+                heapq.heapreplace(heap, due_item(deadline, key))
+            else:
+                heapq.heappop(heap)
+        return None
+
+    def _remove(self, key: Key) -> None:
+        """Remove a key that is due."""
+        del self.deadlines[key]
+        if self.data.pop(key, None) is not None:
+            self.changes.expired(key, self.number)
+        self.removed += 1
+
+    @property
+    def wall_ms(self) -> int:
+        """Epoch milliseconds, as the members' clocks say, of the entry or read that runs."""
+        return self.now_ms + self.shift_ms
+
+    def is_due(self, deadline: int) -> bool:
+        """Whether a deadline is over."""
+        return (deadline if deadline >= 0 else -deadline - self.shift_ms) <= self.now_ms
+
+    def left_ms(self, deadline: int) -> int:
+        """How long a deadline lies ahead."""
+        return (deadline if deadline >= 0 else -deadline - self.shift_ms) - self.now_ms
+
+    def date_ms(self, deadline: int) -> int:
+        """When a deadline is, in epoch milliseconds."""
+        return deadline + self.shift_ms if deadline >= 0 else -deadline
+
+    def check_ttl(self, key: Key) -> bool:
+        """True when the key has no deadline or it lies ahead; removes nothing."""
+        deadline = self.deadlines.get(key)
+        return deadline is None or not self.is_due(deadline)
+
+    def clear_ttl(self, key: Key) -> None:
+        """Take the key's deadline away, if it has one."""
+        self.deadlines.pop(key, None)
+
+    def set_ttl(self, key: Key, ts: float) -> None:
+        """Let the key end at `ts`, epoch seconds as of now: it lasts as long as it looks now."""
+        self.set_deadline(key, round(ts * 1000) - self.shift_ms)
+
+    def set_deadline(self, key: Key, deadline: int) -> None:
+        """Let the key end at a deadline."""
+        old = self.deadlines.get(key)
+        self.deadlines[key] = deadline
+        if old is not None and (0 <= old <= deadline or deadline <= old < 0):
+            return  # its item comes no later
+        heap = self._heap if deadline >= 0 else self._dates
+        if len(heap) >= 2 * len(self.deadlines) + _HEAP_SPARE:
+            # Past the notes: when a heap is rebuilt is this node's own affair.
+            is_date = deadline < 0
+            known = dict.items(self.deadlines)
+            heap[:] = [due_item(due, name) for name, due in known if (due < 0) == is_date]
+            heapq.heapify(heap)
+            return
+        heapq.heappush(heap, due_item(deadline, key))
+
+    def expire(self, key: Key, deadline: int) -> bool:
+        """Let a key end at a deadline, at once if that is over; whether there was one."""
+        if self.find_for_write(key) is None:
+            return False
+        if self.is_due(deadline):
+            self.delete(key)
+        else:
+            self.set_deadline(key, deadline)
+        return True
+
+    def drop_due(self, key: Key) -> None:
+        """Before a write command uses a key that has a deadline: forget what is over.
+
+        That is a value that became due within this very entry, or a deadline whose key a handler
+        removed behind our back.
+        """
+        if key not in self.data:
+            self.deadlines.pop(key, None)
+        elif not self.check_ttl(key):
+            del self.deadlines[key]  # first: in a program's handler it goes with the value
+            del self.data[key]
+            self.changes.expired(key, self.number)
+
+    def find(self, key: Key) -> Any:
+        """The live value of a key, or None. For reads: changes nothing."""
+        if key in self.deadlines and not self.check_ttl(key):
+            return None
+        value = self.data.get(key)  # as it lies there: mypyc makes it the `get` of any dict
+        return self.data.live(key) if type(value) is Packed else value
+
+    def find_for_write(self, key: Key) -> Any:
+        """The live value of a key, or None; what is due goes first."""
+        if key in self.deadlines:
+            self.drop_due(key)
+        return self.lend(key)
+
+    def lend(self, key: Key) -> Any:
+        """What lies under a key, due or not, for a command that may change it in place.
+
+        Who watches the key is told. Digests count it from level 2 on: those of release 02851c3,
+        with which they are compared before, do not.
+        """
+        return self.data.lend(key, self.level > 1)
+
+    def delete(self, key: Key) -> bool:
+        """Remove a key with its deadline; True when it was there and live."""
+        if key in self.deadlines:
+            self.drop_due(key)
+            self.deadlines.pop(key, None)
+        if key in self.data:
+            del self.data[key]
+            return True
+        return False
+
+    def put(self, key: Key, value: Any) -> None:
+        """Set a key to a new value without a deadline."""
+        self.data[key] = value
+        if key in self.deadlines:
+            del self.deadlines[key]
+
+    def put_result(self, key: Key, result: Any) -> int:
+        """Set a key to what a command has made, or remove it where that is empty; its length."""
+        if len(result):
+            self.put(key, result)
+        else:
+            self.delete(key)
+        return len(result)
+
+    def live_keys(self) -> list[Key]:
+        """Every key that is not due, oldest first."""
+        return (
+            [key for key in self.data if self.check_ttl(key)] if self.has_due else list(self.data)
+        )
+
+    def live_count(self) -> int:
+        """How many keys are not due."""
+        count = len(self.data)
+        if self.has_due:
+            data = self.data
+            known = dict.items(self.deadlines)  # past the notes, as in `set_deadline`
+            count -= sum(self.is_due(due) and key in data for key, due in known)
+        return count
+
+    @property
+    def has_due(self) -> bool:
+        """Whether a key may be due that the log has not removed yet."""
+        next_ms = self.next_deadline_ms()
+        return next_ms is not None and next_ms <= self.now_ms
+
+    def next_deadline_ms(self) -> int | None:
+        """The earliest deadline of any key, by the log's clock, or None."""
+        at, date = self._first(self._heap), self._first(self._dates)
+        if date is not None and (at is None or date - self.shift_ms < at):
+            return date - self.shift_ms
+        return at
+
+    def cool(self) -> bool:
+        """A chore: pack collections of which a command fetched very many."""
+        return self.data.cool_some(COOLED_AT_ONCE)
+
+    def clear(self) -> None:
+        """Begin anew: forget all that a snapshot holds."""
+        self.watches.clear()
+        self.agree(Agreement())
+        self.flush()
+        self.databases.clear()
+        self.scripts.clear()
+        self.libraries.clear()
+
+    def flush(self) -> None:
+        """Remove every key and deadline."""
+        self.data.clear()
+        self.deadlines.clear()
+        self._heap.clear()
+        self._dates.clear()
+        self.scans.clear()
+
+    def exchange(self, other: Store) -> None:
+        """Give another database all keys, and take its own."""
+        self.data.exchange(other.data)
+        self.deadlines.exchange(other.deadlines)
+        self._heap, other._heap = other._heap, self._heap
+        self._dates, other._dates = other._dates, self._dates
+        # As far as anybody knows there are due keys.
+        self.notes.is_behind = other.notes.is_behind = True
+        self.scans.clear()
+        other.scans.clear()
+
+    def dump_items(self) -> Dump:
+        """Everything in it as items, as long as nothing changes."""
+        watches = self.watches.dump() if self.level >= WATCH_LEVEL else []
+        if self.number:
+            return Dump(self.data, self.deadlines, {}, {}, watches, None)
+        libraries = self.libraries.dump()
+        return Dump(self.data, self.deadlines, self.scripts, libraries, watches, self.databases)
+
+    def load_item(self, key: Key, code: int, value: Any, deadline: int | None) -> None:
+        """Take one item of `dump_items` back; items must come in the order they were given.
+
+        Raises StorageError when the item is malformed.
+        """
+        if code == SCRIPT:
+            self.scripts[key] = value
+        elif code == LIBRARY:
+            self.libraries.load(key, value)
+        elif code == WATCH:
+            self.watches.load(key, value)
+        elif code != ABSENT and not self.data.load(key, code, value):
+            self.data[key] = thaw(code, value)
+        if deadline is not None:
+            self.set_deadline(key, deadline)
+
+    def load_thawed(self, key: Key, value: Any, deadline: int | None) -> None:
+        """As `load_item`, of a value that is thawed already."""
+        self.data[key] = value
+        if deadline is not None:
+            self.set_deadline(key, deadline)
+
+
+class Dump:
+    """Every (key, type code, plain value, deadline in ms or None), in the order of `data`.
+
+    Who iterates over it, or goes through its parts (`storage.snapshot.Keyed`), may meet a
+    CommandError, which names the key whose value has no plain form.
+    """
+
+    __slots__ = ("_databases", "_libraries", "_scripts", "_watches", "data", "deadlines")
+
+    def __init__(
+        self,
+        data: dict[Any, Any],
+        deadlines: dict[Any, int],
+        scripts: dict[str, str],
+        libraries: dict[str, Any],
+        watches: list[tuple[Any, list[Any]]],
+        databases: Databases | None,
+    ) -> None:
+        self.data = data
+        self.deadlines = deadlines
+        self._scripts = scripts
+        self._libraries = libraries
+        self._watches = watches
+        self._databases = databases
+
+    def __iter__(self) -> Iterator[tuple[Any, int, Any, int | None]]:
+        deadlines = self.deadlines
+        for key, value in dict.items(self.data):  # past its own: nothing is unpacked for good
+            code, plain = self.freeze(key, value)
+            yield key, code, plain, deadlines.get(key)
+        yield from self.rest()
+
+    def freeze(self, key: Any, value: Any) -> tuple[int, Any]:
+        """Type code and plain value of what lies under `key`; all texts have the same code."""
+        try:
+            return freeze(value)
+        except CommandError as error:
+            raise CommandError(f"key {key!r}: {error}") from error
+
+    def rest(self) -> Iterator[tuple[Any, int, Any, int | None]]:
+        """Deadlines whose key is not there, scripts, then watches, as loading sets keys; and behind
+        all that the other databases."""
+        for key, deadline in self.deadlines.items():
+            if key not in self.data:
+                yield key, ABSENT, None, deadline
+        for sha, script in self._scripts.items():
+            yield sha, SCRIPT, script, None
+        for name, library in self._libraries.items():
+            yield name, LIBRARY, library, None
+        for watch, keys in self._watches:
+            yield watch, WATCH, keys, None
+        if self._databases is not None:
+            yield from self._databases.dump()
+
+
+class TtlView(MutableMapping[Key, float]):
+    """`node.ttl`: key -> end of life in epoch seconds; writing to it sets deadlines."""
+
+    __slots__ = ("_store",)
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    def __getitem__(self, key: Key) -> float:
+        return float(self._store.date_ms(self._store.deadlines[key]) / 1000)
+
+    def __setitem__(self, key: Key, ts: float) -> None:
+        self._store.set_ttl(key, ts)
+
+    def __delitem__(self, key: Key) -> None:
+        del self._store.deadlines[key]
+
+    def __iter__(self) -> Iterator[Key]:
+        deadlines = self._store.deadlines  # by content: their own order is not in a snapshot
+        date_ms = self._store.date_ms
+        return iter(sorted(deadlines, key=lambda key: (date_ms(deadlines[key]), str(key))))
+
+    def __len__(self) -> int:
+        return len(self._store.deadlines)
+
+    def __repr__(self) -> str:
+        return repr(dict(self))

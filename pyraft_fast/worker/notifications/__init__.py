@@ -1,0 +1,1 @@
+"""Channels, keyspace events and cache invalidation for the clients of this node."""

@@ -1,0 +1,130 @@
+"""Who on this node is told of what commands change: listeners to events, and clients that cache.
+
+Handlers of writes run as they are until somebody asks. From then on others stand in their place,
+which look at what they do to their keys. When that changes, whoever keeps handlers is told to get
+them anew.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+from pyraft_fast._memory import Uses, Using
+from pyraft_fast.worker.notifications.channels import Channels
+from pyraft_fast.worker.notifications.events import EXPIRED, Events
+from pyraft_fast.worker.records import OURS, Keys
+from pyraft_fast.worker.words import Handler, Words
+
+if TYPE_CHECKING:
+    from pyraft_fast.worker.data.store import Key
+
+# They use no key, they only look at it or remove it. No record says so: STRLEN does use its key.
+LOOKING: Final = frozenset(
+    {"del", "exists", "expiretime", "memory", "object", "pexpiretime", "pttl", "raft.evict", "ttl"}
+    | {"type", "unlink"}
+)
+ONE_KEY: Final = Keys(1, 1, 1)
+TICKS_PER_SECOND: Final = {"lru": 10.0, "lfu": 1 / 60}  # of the clock by which uses are known
+# They run others, which are observed.
+CARRYING: Final = frozenset({"raft.once"})
+
+
+class Changes:
+    """Those of one node. Loop thread only."""
+
+    def __init__(self, channels: Channels) -> None:
+        self.events = Events(channels)
+        self.tracking: Any = None  # clients that cache; see serving.tracking
+        self.on_switch: Callable[[], None] = lambda: None  # what `observed` returns is another
+        self.on_expired: dict[str, Callable[[Key], None]] = {}  # in a store with that name
+        self.on_replaced: Callable[[], None] = lambda: None  # the data are others than before
+        self.is_heard = False  # somebody may hear events
+        self.evicted = 0  # keys that went for want of memory, since this node started
+        self._uses: Uses | None = None  # that are noted
+        channels.on_events = self.switched
+        self._is_noting = False
+
+    def switched(self) -> None:
+        """Somebody begins to ask, or nobody asks any more."""
+        self.is_heard = self.events.is_heard
+        self.on_switch()
+
+    def choose_events(self, letters: str) -> None:
+        """Tell of these classes of events from now on."""
+        self.events.choose(letters)
+        self.switched()
+
+    def note_uses(self, uses: Uses | None) -> None:
+        """Note from now on which keys are used, or no longer."""
+        self._uses = uses
+        self.on_switch()
+
+    def count_uses(self, key: Key) -> int | None:
+        """About how often a key was used, on the scale of Redis; None where nobody counts."""
+        uses = self._uses
+        return uses.worth(key) if uses is not None and uses.counts else None
+
+    def idle_seconds(self, key: Key) -> int:
+        """For how long a key was not used, as far as that is known."""
+        uses = self._uses
+        if uses is None or uses.counts:
+            return 0
+        return int((uses.now - max(uses.worth(key), uses.began)) / TICKS_PER_SECOND["lru"])
+
+    def _using(self, name: str, function: Handler) -> Handler:
+        if self._uses is None or name in LOOKING:
+            return function
+        keys = OURS[name].keys if name in OURS else ONE_KEY  # of a program's command the first word
+        return Using(function, self._uses, None if keys == ONE_KEY else keys.of)
+
+    def observed(self, name: str, function: Handler) -> Handler:
+        """What runs in place of the handler of a write of the log."""
+        if name in CARRYING:
+            return function
+        function = self._using(name, self.telling(name, function))
+        return self._noting(name, function) if self._is_tracked else function
+
+    def telling(self, name: str, function: Handler) -> Handler:
+        """The same for a command inside another one, such as a script."""
+        return self.events.telling(name, function) if self.is_heard else function
+
+    def observed_read(self, name: str, function: Handler) -> Handler:
+        """What runs in place of the handler of a read."""
+        if self.is_heard:
+            function = self.events.telling_misses(name, function)
+        return self._using(name, function)
+
+    def expired(self, key: Key, database: int | str) -> None:
+        """A key was removed because it was due."""
+        if isinstance(database, str):
+            told = self.on_expired.get(database)
+            if told is not None:
+                told(key)
+            return
+        if self.is_heard:
+            self.events.tell(database, EXPIRED, "expired", key)
+        if self._is_tracked and not self._is_noting:
+            self.tracking.changed([key], by_command=False)
+
+    @property
+    def _is_tracked(self) -> bool:
+        return self.tracking is not None and bool(self.tracking.clients)
+
+    def _noting(self, name: str, function: Handler) -> Handler:
+        changes_in_place = name not in OURS or not OURS[name].copies
+
+        def run(node: Any, words: Words) -> Any:
+            notes = [store.notes for store in node.store.databases.selectable()]
+            for each in notes:
+                each.see(changes_in_place)
+            self._is_noting = True
+            try:
+                return function(node, words)
+            finally:
+                self._is_noting = False
+                seen = [each.take_seen() for each in notes]
+                is_known = name != "swapdb" and None not in seen
+                self.tracking.changed([key for keys in seen for key in keys] if is_known else None)
+
+        return run
