@@ -17,8 +17,8 @@ from pyraft_fast.limits import MIB
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import Proposer
 from pyraft_fast.worker.commands.eviction import ALL, EVICT, Policy
-from pyraft_fast.worker.data.agreement import LEVEL
 from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.records import level_of
 
 KEYS_MAX: Final = 2000  # in one command: to choose them takes some milliseconds
 KEYS_BYTES_MAX: Final = MIB  # their names
@@ -102,7 +102,7 @@ class Evicting:
         """What removes these keys, also on nodes of the last release."""
         if not keys:
             return
-        if self._need(LEVEL, EVICT.lower()) is None:
+        if self._need(level_of(EVICT.lower()), EVICT.lower()) is None:
             yield [EVICT, policy.which, *keys]
         elif policy.which == ALL:
             yield ["DEL", *keys]

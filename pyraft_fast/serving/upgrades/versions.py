@@ -58,6 +58,7 @@ SHIFT_SECONDS: Final = 3.0  # that a clock counts that was told of
 MEMORY_SECONDS: Final = 3.0  # and how full a node is
 AGAIN_SECONDS: Final = 2.0  # between proposals of the same
 NAMES_SHOWN: Final = 10
+AGREEMENT_LEVEL: Final = 2  # the first level at which the log names the version of each command
 
 Propose = Callable[[list[Any]], None]
 
@@ -124,7 +125,7 @@ class Versions:
         self._mute: dict[str, float] = {}  # since when nodes tell of digests alone
         self._is_stale = True  # a table changed since `look`
         self._proposed = (-1, 0.0)  # behind the agreement of which entry, and when
-        self._asked_level = False
+        self._asked_level = 1
         self._warned: set[str] = set()
 
     @property
@@ -367,14 +368,15 @@ class Versions:
         """What should be agreed on; None when that is so already."""
         counted, unheard = self._counted()
         commands = agree(agreement.commands, counted, unheard, self._host.nid)
-        level = agreement.level
-        if level < LEVEL and self._is_known(LEVEL):
-            apart = any(not isinstance(said, Meaning) for said in commands.values()) or any(
-                not can(self.mine.offers.get(key, ())[:1], said)
-                for key, said in self._before.items()
-            )
-            if self._is_young or self._asked_level or apart:
-                level = LEVEL
+        wanted = LEVEL if self._is_young else self._asked_level
+        apart = any(not isinstance(said, Meaning) for said in commands.values()) or any(
+            not can(self.mine.offers.get(key, ())[:1], said) for key, said in self._before.items()
+        )
+        if apart:
+            wanted = max(wanted, AGREEMENT_LEVEL)
+        # Go no higher than needed, so that nodes can return to their previous release.
+        higher = range(agreement.level + 1, wanted + 1)
+        level = max(filter(self._is_known, higher), default=agreement.level)
         if level == 1 or (level == agreement.level and commands == agreement.commands):
             return None
         return agreement._replace(level=level, commands=commands)
@@ -435,7 +437,7 @@ class Versions:
         older = self._older(level)
         if older:
             return needs_upgrade(name, older)
-        self._asked_level = True
+        self._asked_level = max(self._asked_level, level)
         return None
 
     def _without(self, key: str) -> list[str]:
@@ -494,7 +496,7 @@ class Versions:
         agreement = self._host.store.agreement
         unheard = set(self._counted()[1])
         if agreement.level == 1:
-            return is_young and unheard.issuperset(self._older(LEVEL))
+            return is_young and unheard.issuperset(self._older(AGREEMENT_LEVEL))
         known = [agreement.commands.get(key, ()) for key in self.mine.offers]
         return any(not isinstance(said, Meaning) and unheard.issuperset(said) for said in known)
 

@@ -3,8 +3,8 @@
 A log is applied by nodes of different versions, while they are upgraded one by one and again after
 a restart. So the log itself says what its commands mean, from each of these entries on:
 
-    level      what our own commands do to the data: 1 is release 02851c3, 2 adds the
-               write commands whose record says so (`records`)
+    level      what our own commands do to the data: 1 is release 02851c3, 2 is release 147e794.
+               A write command's record names the level that introduced it (`records`)
     commands   of the program's own write commands the version that counts, or who lacks it
     shift_ms   how far the wall clock is ahead of the log's clock; see `worker.clock`
 
@@ -23,7 +23,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 
-LEVEL: Final = 2  # the newest that this release knows
+LEVEL: Final = 3  # the newest that this release knows
 # Entries that change the agreement come from this worker offset. No worker can have it, since
 # port + 1 is for nodes among themselves; so clients cannot send them.
 SYSTEM_OFFSET: Final = 1
