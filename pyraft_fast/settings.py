@@ -25,6 +25,7 @@ from pyraft_fast.address import (
 )
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.limits import (
+    CLIENTS_MAX,
     DATABASES_MAX,
     ELECTION_TIMEOUT_MS_MAX,
     HEARTBEAT_MS_MAX,
@@ -363,6 +364,17 @@ class Settings:
             changes=True,
         ),
     ] = 0
+    clients_max: Annotated[
+        int,
+        Setting(
+            "--maxclients",
+            "N",
+            "most clients that may be connected to this node, if the limit of open files allows",
+            number(1, 2**32 - 1, "clients"),
+            "maxclients",
+            changes=True,
+        ),
+    ] = CLIENTS_MAX
     notify_events: Annotated[
         str,
         Setting(
