@@ -1,0 +1,41 @@
+"""The scripts that EVALSHA can run. They are replicated and stored in snapshots."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+
+
+class ScriptCache(OrderedDict[str, str]):
+    """Scripts by SHA-1, oldest first. Remove them with `trim` or `clear`, which update `chars`."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.chars = 0
+        # The log entry in which a script last ran out of steps, and all scripts that did so there.
+        self._runaway_index = -1
+        self._runaways: set[str] = set()
+
+    def __setitem__(self, sha: str, script: str) -> None:
+        self.chars += len(script) - len(self.get(sha, ""))
+        super().__setitem__(sha, script)
+
+    def trim(self, chars_max: int) -> None:
+        """Drop the oldest scripts until the rest fit into `chars_max`."""
+        while self.chars > chars_max:
+            self.chars -= len(self.popitem(last=False)[1])
+
+    def clear(self) -> None:
+        """Drop all scripts."""
+        super().clear()
+        self.chars = 0
+        self._runaways.clear()
+
+    def note_runaway(self, name: str, index: int) -> None:
+        """Record that a script or function ran out of steps in log entry `index`."""
+        if index != self._runaway_index:
+            self._runaway_index, self._runaways = index, set()
+        self._runaways.add(name)
+
+    def is_runaway(self, name: str, index: int) -> bool:
+        """Whether it has already run out of steps in this log entry."""
+        return index == self._runaway_index and name in self._runaways
