@@ -48,6 +48,7 @@ from pyraft_fast.worker.data.codes import (
 from pyraft_fast.worker.data.databases import Databases
 from pyraft_fast.worker.data.libraries import Libraries
 from pyraft_fast.worker.data.scans import Scans
+from pyraft_fast.worker.data.script_cache import ScriptCache
 from pyraft_fast.worker.data.watches import LEVEL as WATCH_LEVEL
 from pyraft_fast.worker.data.watches import Watches
 from pyraft_fast.worker.notifications.changes import Changes
@@ -113,7 +114,7 @@ class Store:
         self.scans = Scans(self)
         self.channels = Channels()  # whom PUBLISH reaches on this node
         self.changes = Changes(self.channels)  # whom it tells what commands do to keys
-        self.scripts: dict[str, str] = {}  # that EVALSHA finds
+        self.scripts = ScriptCache()
         self.libraries = Libraries()  # that FCALL finds
         self.watches = Watches(self)
         self._others: dict[int | str, Store] = {}  # the other databases, by number or name
