@@ -32,8 +32,8 @@ def trim(text: str) -> str:
     return text.strip()
 
 
-def read_text(file: str, bytes_max: int = FILE_BYTES_MAX) -> str:
-    """Read a short file in UTF-8, UTF-16 or UTF-32. Other bytes are kept, as in `sys.argv`."""
+def read_bytes(file: str, bytes_max: int) -> bytes:
+    """Read a file of at most `bytes_max` bytes."""
     try:
         with open(file, "rb") as opened:
             data = opened.read(bytes_max + 1)
@@ -41,6 +41,12 @@ def read_text(file: str, bytes_max: int = FILE_BYTES_MAX) -> str:
         raise ConfigError(f"cannot read {file}: {error.strerror}") from None
     if len(data) > bytes_max:
         raise ConfigError(f"{file} is larger than {bytes_max // KIB} KiB; is it the right file?")
+    return data
+
+
+def read_text(file: str) -> str:
+    """Read a short file in UTF-8, UTF-16 or UTF-32. Other bytes are kept, as in `sys.argv`."""
+    data = read_bytes(file, FILE_BYTES_MAX)
     encoding = _encoding_of(data)
     try:
         return data.decode(encoding, "surrogateescape" if encoding == "utf-8" else "strict")

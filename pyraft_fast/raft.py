@@ -1,4 +1,4 @@
-"""The front door under pyraft's module path: `RaftNode` and the command line every node shares.
+"""`RaftNode` and the command line that all nodes share, under pyraft's module path.
 
 A program of your own either calls `make_default_node()` or adds its flags to a parser first:
 
@@ -44,6 +44,7 @@ from pyraft_fast.errors import ConfigError
 from pyraft_fast.limits import MIB
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.node import RaftNode
+from pyraft_fast.passwords import trim
 from pyraft_fast.settings import SETTINGS, Setting, Settings
 from pyraft_fast.storage import names
 from pyraft_fast.version import VERSION
@@ -79,15 +80,22 @@ LOG_LEVELS = {
     "error": logging.ERROR,
     "fatal": logging.CRITICAL,
 }
-ATTRIBUTES = {"password": "requirepass"}  # of what was parsed, where programs know other names
+# Settings that have another name in the parsed arguments. Programs may have a --password-file.
+ATTRIBUTES = {"password": "requirepass", "password_file": "requirepass_file"}
+# Environment variables for secrets: the setting that each provides, and the file that overrides it.
+VARIABLES = {
+    "PYRAFT_FAST_REQUIREPASS": ("password", "password_file"),
+    "PYRAFT_FAST_TLS_KEY_FILE_PASS": ("tls_key_file_pass", "tls_key_pass_file"),
+    "PYRAFT_FAST_CLUSTER_SECRET": ("cluster_secret", "cluster_secret_file"),
+}
 LOG_FILE_BYTES = 1 * MIB
 LOG_FILES_KEPT = 10
 
 
 def _own_nid(addr: str, folder: str) -> str:
-    """The id of a node that was given none: its address.
+    """Return the default id of a node, which is its address.
 
-    This machine may have had another one when the node's files were made; they keep their id.
+    If the machine's address has changed since the files were created, their id is kept.
     """
     with contextlib.suppress(OSError):
         found = names.nids(os.listdir(folder))
@@ -98,10 +106,10 @@ def _own_nid(addr: str, folder: str) -> str:
 
 
 def add_default_flags(parser: argparse.ArgumentParser) -> None:
-    """Add the flags of all settings of a node, and those that concern the program alone.
+    """Add a flag for each setting, and the flags for backups, logging and the version.
 
-    A program may be older than a setting and use its flag for something else: then it keeps it, and
-    the name of the setting is in `left_out` of what is parsed.
+    A program that already uses a flag for something else keeps it. The setting is then listed in
+    `left_out` of the parsed arguments.
     """
     own = parser.add_argument_group("node")
     left_out = []
@@ -116,7 +124,7 @@ def add_default_flags(parser: argparse.ArgumentParser) -> None:
         "-l",
         dest="load",
         metavar="FILE",
-        help="a backup that a new cluster begins with; nodes that have files go on with them",
+        help="start a new cluster from this backup; ignored by nodes that already have files",
     )
     own.add_argument(
         "-loglevel",
@@ -126,7 +134,7 @@ def add_default_flags(parser: argparse.ArgumentParser) -> None:
         help=f"{', '.join(LOG_LEVELS)} (default: info)",
     )
     own.add_argument(
-        "-logfile", metavar="FILE", help="also log to this file (10 of 1 MiB are kept)"
+        "-logfile", metavar="FILE", help="also log to this file (keeps 10 files of 1 MiB)"
     )
     own.add_argument(
         "--version",
@@ -147,7 +155,7 @@ def _add_flag(own: Any, name: str, setting: Setting) -> None:
             value = setting.read(text)
         except ConfigError as error:
             raise argparse.ArgumentTypeError(str(error)) from None
-        return text if name == "ensemble" else value  # `ensemble_map` has what it says
+        return text if name == "ensemble" else value  # parsed into `ensemble_map` later
 
     default = getattr(Settings, name, None)
     shown = "" if default in (None, "") else f" (default: {setting.show(default)})"
@@ -178,14 +186,19 @@ def parse_default_args(
     elif args.nid == "HOSTNAME":
         args.nid = socket.gethostname()
     try:
-        Settings(args.nid, args.addr, args.ensemble_map, **settings_of(args))  # do they fit?
+        checked = Settings(args.nid, args.addr, args.ensemble_map, **settings_of(args))
     except ConfigError as error:
         parser.error(str(error))
+    # Read password files only once: they may be pipes, as with <(vault read ...).
+    if checked.password_file:
+        args.requirepass, args.requirepass_file = checked.password, None
+    if checked.tls_key_pass_file:
+        args.tls_key_file_pass, args.tls_key_pass_file = checked.tls_key_file_pass, None
     configure_logging(args.loglevel, args.logfile)
     if isinstance(args.addr, GuessedAddress) and is_loopback(args.addr.rpartition(":")[0]):
         logging.getLogger(__name__).warning(
-            "this machine has no address for others that could be found, so the node is at %s, for "
-            "this machine alone; give an address with -a IP:PORT if others are to reach it",
+            "found no outward-facing address, so the node listens on %s, for this machine alone; "
+            "to let other machines reach it, give an address with -a IP:PORT",
             args.addr,
         )
     args.addr = str(args.addr)
@@ -193,10 +206,10 @@ def parse_default_args(
 
 
 class LineFormatter(logging.Formatter):
-    """pyraft's lines: `[INFO][1-2(l):2026-11-23 20:51:00.123456] text`."""
+    """Formats lines as pyraft does: `[INFO][1-2(l):2026-11-23 20:51:00.123456] text`."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """One record as a line (and a traceback behind it, if there is one)."""
+        """Return one line, followed by the traceback if there is one."""
         stamp = datetime.fromtimestamp(record.created).isoformat(" ", "microseconds")
         text = super().format(record)
         node = getattr(record, "node", None)
@@ -222,7 +235,7 @@ def configure_logging(level: str, file_name: str | None) -> None:
                     maxBytes=LOG_FILE_BYTES,
                     backupCount=LOG_FILES_KEPT,
                     encoding="utf-8",
-                    errors="backslashreplace",  # whatever a locale says
+                    errors="backslashreplace",  # never fail on text that is not UTF-8
                 )
             )
         except OSError as error:
@@ -233,15 +246,21 @@ def configure_logging(level: str, file_name: str | None) -> None:
 
 
 def settings_of(args: argparse.Namespace) -> dict[str, Any]:
-    """The keyword arguments of RaftNode that the parsed flags stand for."""
+    """Return the keyword arguments of RaftNode for the parsed flags and for `VARIABLES`."""
     others = {"nid", "addr", "ensemble", *args.left_out}
-    return {
+    given = {
         name: getattr(args, ATTRIBUTES.get(name, name)) for name in SETTINGS if name not in others
     }
+    for variable, (name, file) in VARIABLES.items():
+        if variable in os.environ and given.get(name) is None and given.get(file) is None:
+            if not trim(os.environ[variable]):
+                raise ConfigError(f"{variable} is set but empty; give it a value or unset it")
+            given[name] = os.environ[variable]
+    return given
 
 
 def _flags_in(variable: str) -> list[str]:
-    """The flags of a node in an environment variable. Raises ConfigError where there are none."""
+    """Read a node's flags from an environment variable. Raises ConfigError if it has none."""
     try:
         flags = shlex.split(os.environ.get(variable, ""))
     except ValueError as error:
@@ -263,10 +282,10 @@ def make_default_node(
 ) -> RaftNode:
     """Build the node that the command line asks for, not yet started.
 
-    `parser` may hold flags of your own; what was parsed is kept as `node.args`. `machines` are
-    what the node replicates besides its Redis data, `leader_tasks` what it does while it leads.
-    `variable` names the environment variable that has the flags where the command line is not the
-    node's own, as in a web server: NODE="-i 1 -a 127.0.0.1:5010".
+    `parser` may hold flags of your own; the parsed arguments are kept as `node.args`. `machines`
+    are replicated alongside the Redis data, and `leader_tasks` run while the node leads. If the
+    command line belongs to something else, such as a web server, `variable` names an environment
+    variable with the flags: NODE="-i 1 -a 127.0.0.1:5010".
     """
     if parser is None:
         parser = argparse.ArgumentParser(
@@ -286,7 +305,7 @@ def make_default_node(
 
 
 class _Front(ModuleType):
-    """Lets a program say `raft.CONF_LOG_MAX = 1000`: the value is read from `common`."""
+    """Forwards `raft.CONF_LOG_MAX = 1000` to `common`, where the value is read."""
 
     def __setattr__(self, name: str, value: object) -> None:
         super().__setattr__(name, value)

@@ -1,8 +1,8 @@
 """Every setting of a node, in one place: its name, type, default, rule and help.
 
-A field of `Settings` is an argument of `RaftNode` by the same name. Its `Setting` says how people
-write it elsewhere: as a flag, and in CONFIG. The flags, CONFIG and the table in docs/operations.md
-follow from that, and the consensus process gets the same record. A value meets the same rule
+Each field of `Settings` is also an argument of `RaftNode`. Its `Setting` gives the flag and the
+name in CONFIG. The command line, CONFIG and the table in docs/operations.md are generated from
+these, and the consensus process gets the same record. So a value is checked by the same rule
 wherever it comes from.
 """
 # Annotations are values here, so this module does not postpone them.
@@ -35,10 +35,11 @@ from pyraft_fast.limits import (
     SEGMENT_BYTES,
     SLOW_LOG_MAX,
 )
+from pyraft_fast.passwords import read_password_file, trim
 from pyraft_fast.read_level import parse_level
 
 COMMANDS_MAX: Final = 2**63 - 1
-EVENTS: Final = "g$lshzxetd"  # classes of keyspace notifications that are meant by A
+EVENTS: Final = "g$lshzxetd"  # the classes of keyspace notifications that A stands for
 UNITS: Final = {
     "b": 1, "k": 1000, "kb": 1 << 10, "m": 10**6, "mb": 1 << 20, "g": 10**9, "gb": 1 << 30,
 }  # fmt: skip
@@ -48,14 +49,14 @@ POLICIES: Final = (
     "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl", "allkeys-lru",
     "allkeys-lfu", "allkeys-random", NO_EVICTION,
 )  # fmt: skip
-DIGITS_MAX: Final = 20  # of a number: longer ones are slow to read, and out of all ranges
+DIGITS_MAX: Final = 20  # longer numbers are slow to parse, and out of range anyway
 
-# Rules: each takes a text as people type it, or the value itself, and returns the value. They raise
-# ConfigError, without the setting's name: who asked knows under which one it was given.
+# A rule takes a value, or the text that people type for it, and returns the value. Its ConfigError
+# leaves out the setting's name, because only the caller knows which name was used.
 
 
 def number(least: int, most: int, unit: str) -> Callable[[object], int]:
-    """The rule of a whole number."""
+    """Return the rule for a whole number from `least` to `most`."""
 
     def read(value: object) -> int:
         found = value
@@ -71,7 +72,7 @@ def number(least: int, most: int, unit: str) -> Callable[[object], int]:
 
 
 def memory(value: object) -> int:
-    """The rule of an amount of memory: bytes, or 64mb and the like. In the words of Redis."""
+    """Read an amount of memory, such as 1000 or 64mb. The error message is that of Redis."""
     if type(value) is int and 0 <= value <= BYTES_MAX:
         return value
     text = value if isinstance(value, str) else ""
@@ -89,7 +90,7 @@ def _policy(value: object) -> str:
 
 
 def one_of(*words: str) -> Callable[[object], str]:
-    """The rule of a word out of a few."""
+    """Return the rule for a choice between `words`."""
 
     def read(value: object) -> str:
         word = str(value).lower()
@@ -120,7 +121,7 @@ def _event_letters(value: object) -> str:
 
 
 def _members(value: Any) -> Any:
-    """Read a member list: a text as `-e` takes it, or a map, which `other_members` checks."""
+    """Read a member list: the text of `-e`, or a map, which `other_members` checks."""
     return parse_ensemble(value) if isinstance(value, str) else value
 
 
@@ -142,18 +143,18 @@ def _election_range(value: object) -> tuple[int, int]:
 
 
 def _own_address(value: object) -> str:
-    """Read where to listen; without a host others cannot reach it."""
+    """Read an address to listen on. The host defaults to the loopback address."""
     return str(parse_address(_text(value), "127.0.0.1"))
 
 
 def _text(value: object) -> str:
     if not isinstance(value, str):
-        raise ConfigError(f"{_shown(value)} is not a text")
+        raise ConfigError(f"{_shown(value)} is not a string")
     return value
 
 
 def _folder(value: object) -> str:
-    """Read a path, or an object that stands for one."""
+    """Read a folder, given as a string or a path object."""
     name = _text(os.fspath(value) if isinstance(value, os.PathLike) else value)
     if not name:
         raise ConfigError("the name of the node's folder is empty")
@@ -161,7 +162,7 @@ def _folder(value: object) -> str:
 
 
 def _file(value: object) -> str:
-    """Read the name of a file; programs may change their folder."""
+    """Read a file name and make it absolute, since a program may change its directory."""
     name = _text(os.fspath(value) if isinstance(value, os.PathLike) else value)
     if not name:
         raise ConfigError("the name of the file is empty")
@@ -178,14 +179,14 @@ def _word(value: object) -> str:
 
 
 def _password(value: object) -> str:
-    """Read a password: an empty one is most often a variable that was not set."""
-    if value == "":
+    """Read a password. An empty one usually comes from a variable that was not set."""
+    if not trim(_text(value)):
         raise ConfigError("the password is empty; leave it out to let everybody in")
     return _text(value)
 
 
 def _sentinel_name(value: object) -> str:
-    """Read a name as Redis' Sentinel allows it."""
+    """Read a name that Redis Sentinel would accept."""
     name = _text(value)
     if not re.fullmatch(r"[A-Za-z0-9._-]{1,128}", name):
         raise ConfigError(f"{_shown(value)} is not 1 to 128 letters, digits, dots, dashes or _")
@@ -193,15 +194,15 @@ def _sentinel_name(value: object) -> str:
 
 
 def _nothing() -> None:
-    """Nobody has to be told."""
+    """Do nothing: the default for `on_change`."""
 
 
 class Setting(NamedTuple):
-    """How people write a setting, its rule, and what it is for.
+    """A setting's flag, help text and rule (`read`).
 
-    `value` is what --help and the docs call the value; a flag without one is a switch. `config` is
-    the name in CONFIG, "" for what it does not show, and `show` makes the text there. CONFIG SET
-    changes what `changes` while the node runs. A `secret` is shown to nobody.
+    `value` is the placeholder in --help; a flag without one is a switch. `config` is the name in
+    CONFIG, or "" if it has none, and `show` formats the value there. `changes` allows CONFIG SET.
+    A `secret` is never shown.
     """
 
     flag: str
@@ -214,11 +215,11 @@ class Setting(NamedTuple):
     secret: bool = False
 
 
-@dataclass(repr=False)  # there is a password in it
+@dataclass(repr=False)  # it holds passwords
 class Settings:
-    """What `RaftNode` takes. Raises ConfigError for what cannot be used.
+    """The arguments of `RaftNode`. Raises ConfigError for invalid values.
 
-    `folder` is made absolute: programs may change theirs. `ensemble` ends as the others alone.
+    `folder` is made absolute, and this node is removed from `ensemble`.
     """
 
     nid: Annotated[
@@ -236,7 +237,7 @@ class Settings:
             "-a",
             "IP:PORT",
             "address at which clients and nodes reach this node; port + 1 is for nodes. :PORT "
-            "takes the machine's address towards others",
+            "uses the machine's outward-facing address",
             read_address,
         ),
     ]
@@ -245,11 +246,11 @@ class Settings:
         Setting(
             "-e",
             "LIST",
-            "other members, separated by commas: [ID/]HOST:PORT (a name may stand for several)",
+            "other members, separated by commas: [ID/]HOST:PORT (a name may resolve to several)",
             _members,
         ),
     ] = None
-    peer: bool = False  # pyraft's own: it made its peers with the same class
+    peer: bool = False  # from pyraft, which used the same class for peers
     worker: Any = None  # a Worker in place of the default handler tables
     overwrite_peer: Annotated[
         bool, Setting("-o", "", "take over the id when a member with another address holds it")
@@ -260,12 +261,12 @@ class Settings:
         Setting(
             "--expect",
             "N",
-            "how many nodes found the cluster, where a name in -e stands for several",
+            "number of founding nodes, if a name in -e resolves to several",
             number(1, MEMBERS_MAX, "nodes"),
         ),
     ] = None
     folder: Annotated[
-        str, Setting("--dir", "FOLDER", "folder of the log and the snapshots", _folder, "dir")
+        str, Setting("--dir", "FOLDER", "folder for the log and the snapshots", _folder, "dir")
     ] = "."
     bind: Annotated[
         str | None,
@@ -279,7 +280,7 @@ class Settings:
             "--reads",
             "LEVEL",
             "how current reads are: linearizable, lease, local or max-age:MS; connections may "
-            "choose by CLIENT CONSISTENCY",
+            "choose with CLIENT CONSISTENCY",
             lambda value: str(parse_level(_text(value))),
             "raft-reads",
         ),
@@ -301,8 +302,8 @@ class Settings:
         Setting(
             "--digests",
             "MODE",
-            "entries whose effect nodes compare: off, sampled or all; all also holds answers "
-            "until a majority agrees",
+            "which entries nodes compare the effects of: off, sampled or all; all also holds "
+            "answers back until a majority agrees",
             one_of("off", "sampled", "all"),
             "raft-digests",
         ),
@@ -346,19 +347,23 @@ class Settings:
         Setting(
             "--requirepass",
             "PASSWORD",
-            "clients must authenticate with it",
+            "password that clients must give; visible in ps, so prefer the next flag",
             _password,
             "requirepass",
             lambda word: "(set)" if word else "",
             secret=True,
         ),
     ] = None
+    password_file: Annotated[
+        str | None,
+        Setting("--requirepass-file", "FILE", "read that password from a file", _file, secret=True),
+    ] = None
     idle_seconds_max: Annotated[
         int,
         Setting(
             "--timeout",
             "SECONDS",
-            "silence after which a client is closed; 0 closes nobody",
+            "disconnect clients that are idle for this long; 0 never does",
             number(0, 2**31 - 1, "seconds"),
             "timeout",
             changes=True,
@@ -369,7 +374,7 @@ class Settings:
         Setting(
             "--maxclients",
             "N",
-            "most clients that may be connected to this node, if the limit of open files allows",
+            "maximum number of clients on this node; the open-file limit may lower it",
             number(1, 2**32 - 1, "clients"),
             "maxclients",
             changes=True,
@@ -380,8 +385,7 @@ class Settings:
         Setting(
             "--notify-keyspace-events",
             "CLASSES",
-            "which changes of keys are told to subscribers of this node, in the letters of Redis: "
-            "KEA for all",
+            "keyspace events to publish, as letters like in Redis; KEA for all",
             _event_letters,
             "notify-keyspace-events",
             changes=True,
@@ -403,7 +407,7 @@ class Settings:
         Setting(
             "--maxmemory-policy",
             "POLICY",
-            "what becomes of keys when it is used up: noeviction, or allkeys- or volatile- with "
+            "which keys to evict at that limit: noeviction, or allkeys- or volatile- with "
             "lru, lfu, random or (volatile) ttl",
             _policy,
             "maxmemory-policy",
@@ -415,7 +419,7 @@ class Settings:
         Setting(
             "--maxmemory-samples",
             "N",
-            "keys that are looked at for each one that goes",
+            "keys sampled for each eviction",
             number(1, 64, "keys"),
             "maxmemory-samples",
             changes=True,
@@ -426,7 +430,7 @@ class Settings:
         Setting(
             "--databases",
             "N",
-            "databases that clients may SELECT; the leader's number counts for all nodes",
+            "databases that clients may SELECT; the leader's value applies to all nodes",
             number(1, DATABASES_MAX, "databases"),
             "databases",
         ),
@@ -436,7 +440,7 @@ class Settings:
         Setting(
             "--sentinel-name",
             "NAME",
-            "what clients of Redis Sentinel call the leader",
+            "master name for clients of Redis Sentinel",
             _sentinel_name,
             "sentinel-name",
         ),
@@ -446,7 +450,7 @@ class Settings:
         Setting(
             "--observer",
             "",
-            "this node has all data and serves clients, but never votes: no majority needs it",
+            "hold all data and serve clients, but never vote or count towards a majority",
         ),
     ] = False
     replace_after_seconds: Annotated[
@@ -454,8 +458,8 @@ class Settings:
         Setting(
             "--replace-after",
             "SECONDS",
-            "silence after which the leader removes a member whose place was taken by a new node, "
-            "or that the others can do without; 0 removes nobody",
+            "remove a member that is silent for this long, if a new node has replaced it or the "
+            "cluster can do without it; 0 never does",
             number(0, 2**31 - 1, "seconds"),
             "raft-replace-after",
         ),
@@ -465,7 +469,7 @@ class Settings:
         Setting(
             "--slowlog-log-slower-than",
             "US",
-            "handlers that run for so many microseconds are in SLOWLOG; -1 for none",
+            "record commands that run for this many microseconds in SLOWLOG; -1 records none",
             number(-1, COMMANDS_MAX // 1000, "microseconds"),
             "slowlog-log-slower-than",
             changes=True,
@@ -476,7 +480,7 @@ class Settings:
         Setting(
             "--slowlog-max-len",
             "N",
-            "how many of them SLOWLOG keeps",
+            "number of entries that SLOWLOG keeps",
             number(0, SLOW_LOG_MAX, "commands"),
             "slowlog-max-len",
             changes=True,
@@ -487,7 +491,7 @@ class Settings:
         Setting(
             "--latency-monitor-threshold",
             "MS",
-            "what takes so many milliseconds is in LATENCY; 0 for nothing",
+            "record events that take this many milliseconds in LATENCY; 0 records none",
             number(0, 2**31 - 1, "milliseconds"),
             "latency-monitor-threshold",
             changes=True,
@@ -498,7 +502,7 @@ class Settings:
         Setting(
             "--http",
             "HOST:PORT",
-            "serve a status page, metrics and probes there; :PORT is for this machine alone",
+            "serve a status page, metrics and probes; :PORT listens on this machine only",
             _own_address,
             "http",
             lambda address: address or "",
@@ -509,8 +513,8 @@ class Settings:
         Setting(
             "--accept-changes",
             "",
-            "on a node alone: run the log through handlers that were changed since, whatever "
-            "becomes of the data",
+            "for a single node: replay the log even though handlers have changed, which may "
+            "change the data",
         ),
     ] = False
     check_machines: Annotated[
@@ -518,8 +522,8 @@ class Settings:
         Setting(
             "--check-machines",
             "",
-            "for development, on all nodes: refuse commands of typed machines that do, while they "
-            "run, what differs between nodes",
+            "for development, on all nodes: watch commands of typed machines as they run, and "
+            "refuse those that are not deterministic",
         ),
     ] = False
 
@@ -528,7 +532,7 @@ class Settings:
         Setting(
             "--protected",
             "",
-            "refuse clients of other machines while there is no password",
+            "refuse clients from other machines until a password is set",
             _yes_no,
             "protected-mode",
             _word,
@@ -540,7 +544,7 @@ class Settings:
         Setting(
             "--tls-port",
             "PORT",
-            "port for clients that speak TLS; that of -a: all clients have to; 0: none",
+            "TLS port for clients; use the port of -a to require TLS, or 0 for none",
             number(0, 65535, "a port"),
             "tls-port",
             lambda port: str(port or 0),
@@ -551,7 +555,7 @@ class Settings:
         Setting(
             "--tls-cert-file",
             "FILE",
-            "certificate of this node, and those between it and the authority (PEM)",
+            "this node's certificate, followed by any intermediate certificates (PEM)",
             _file,
             "tls-cert-file",
             lambda file: file or "",
@@ -563,7 +567,7 @@ class Settings:
         Setting(
             "--tls-key-file",
             "FILE",
-            "its private key",
+            "private key of that certificate (PEM)",
             _file,
             "tls-key-file",
             lambda file: file or "",
@@ -575,11 +579,17 @@ class Settings:
         Setting(
             "--tls-key-file-pass",
             "PASSWORD",
-            "password of that file",
+            "password of that key; visible in ps, so prefer the next flag",
             _text,
             "tls-key-file-pass",
             lambda word: "(set)" if word else "",
             secret=True,
+        ),
+    ] = None
+    tls_key_pass_file: Annotated[
+        str | None,
+        Setting(
+            "--tls-key-pass-file", "FILE", "read that password from a file", _file, secret=True
         ),
     ] = None
     tls_ca_cert_file: Annotated[
@@ -587,7 +597,7 @@ class Settings:
         Setting(
             "--tls-ca-cert-file",
             "FILE",
-            "certificates of the authorities that sign those of clients and nodes",
+            "certificates of the authorities that sign for clients and nodes (PEM)",
             _file,
             "tls-ca-cert-file",
             lambda file: file or "",
@@ -610,7 +620,7 @@ class Settings:
         Setting(
             "--tls-cluster",
             "",
-            "speak TLS between nodes; each shows its certificate",
+            "use TLS between nodes, with certificates on both sides",
             _yes_no,
             "tls-cluster",
             _word,
@@ -621,8 +631,7 @@ class Settings:
         Setting(
             "--cluster-secret-file",
             "FILE",
-            "secret that nodes prove to each other before anything else; the first line is used, "
-            "others are accepted, too",
+            "secret that authenticates nodes; the first line is used, and all lines are accepted",
             _file,
             "raft-cluster-secret-file",
             lambda file: file or "",
@@ -633,17 +642,17 @@ class Settings:
         Setting(
             "--accept-unproven",
             "",
-            "for the time of a change: also talk to nodes without the secret, or without TLS",
+            "while you introduce a secret or TLS: also talk to nodes that lack them",
         ),
     ] = False
 
-    cluster_secret: str | None = None  # the text of that file
+    cluster_secret: str | None = None  # instead of cluster_secret_file
     machines: Sequence[type[Any]] = ()  # classes that extend `Machine`
     leader_tasks: Sequence[Callable[..., Any]] = ()  # functions that only the leader runs
 
-    # What people do not set
-    load: str = field(default="", init=False)  # the backup that a new cluster begins with, named
-    alone_in_list: bool = field(default=False, init=False)  # a list named this node only
+    # Internal
+    load: str = field(default="", init=False)  # the backup that a new cluster starts from
+    alone_in_list: bool = field(default=False, init=False)  # -e listed only this node
     hints: dict[str, str] = field(default_factory=dict, init=False)  # worker/admin/parameters.py
     on_change: Callable[[], None] = field(default_factory=lambda: _nothing, init=False)
     ring_bytes: int = field(default=RING_BYTES, init=False)
@@ -663,11 +672,13 @@ class Settings:
         self.alone_in_list = bool(self.ensemble) and not others
         self.ensemble = others
         self.folder = _absolute(self.folder)
+        self.password = _one_password(self.password, self.password_file)
+        self.tls_key_file_pass = _one_password(self.tls_key_file_pass, self.tls_key_pass_file)
         self._check_together()
 
     def _check_together(self) -> None:
         if len(self.others) > MEMBERS_MAX:
-            raise ConfigError(f"a cluster has at most {MEMBERS_MAX} members; fewer can be listed")
+            raise ConfigError(f"a cluster has at most {MEMBERS_MAX} members; list fewer")
         if self.election_ms[0] <= 2 * self.heartbeat_ms:
             raise ConfigError(
                 f"an election timeout from {self.election_ms[0]} ms on is too short for heartbeats "
@@ -678,11 +689,12 @@ class Settings:
                 f"{self.expect} nodes are expected, and no other one is listed: list them with -e, "
                 "or give a name that stands for all"
             )
-        self._check_security()
+        self.check_security()
 
-    def _check_security(self) -> None:
+    def check_security(self) -> None:
+        """Raise ConfigError if the settings for TLS and the secret do not fit together."""
         if self.cluster_secret is not None and self.cluster_secret_file is not None:
-            raise ConfigError("a cluster secret is given as it is or by its file, not both")
+            raise ConfigError("give the cluster secret either directly or in a file, not both")
         if self.tls_port == self.port + 1:
             raise ConfigError(f"port {self.tls_port} is for nodes; choose another one for TLS")
         if not (self.tls_port or self.tls_cluster):
@@ -691,33 +703,33 @@ class Settings:
             raise ConfigError("TLS needs --tls-cert-file and --tls-key-file")
         if not self.tls_ca_cert_file and (self.tls_cluster or self.tls_auth_clients != "no"):
             raise ConfigError(
-                "--tls-ca-cert-file must say who signs certificates; where clients need none, say "
+                "verifying certificates needs --tls-ca-cert-file; if clients need none, add "
                 "--tls-auth-clients no"
             )
 
     @property
     def others(self) -> list[tuple[str, str]]:
-        """The listed members but this one, as (nid or "", "host:port")."""
+        """The other listed members, as (nid or "", "host:port")."""
         return listed_members(self.ensemble or {})
 
     @property
     def has_secret(self) -> bool:
-        """Whether nodes have to know a secret."""
+        """Whether nodes authenticate with a secret."""
         return self.cluster_secret is not None or self.cluster_secret_file is not None
 
     @property
     def has_door(self) -> bool:
-        """Whether nodes have to prove anything."""
+        """Whether nodes authenticate at all, with a secret or with TLS."""
         return self.has_secret or self.tls_cluster
 
     @property
     def commit_at_once(self) -> bool:
-        """Whether followers must hear of each commit soon: answers wait for all digests."""
+        """Whether followers must learn of each commit at once, because answers wait for digests."""
         return self.digests == "all"
 
     @property
     def port(self) -> int:
-        """Where clients are listened to; port + 1 is for nodes."""
+        """The port for clients; port + 1 is for nodes."""
         return parse_address(self.addr).port
 
     @property
@@ -726,25 +738,25 @@ class Settings:
         return self.bind or parse_address(self.addr).host
 
     def shown(self) -> dict[str, str]:
-        """Names and texts as CONFIG GET shows them."""
+        """Return names and values as CONFIG GET shows them."""
         named = {one.config: one.show(getattr(self, name)) for name, one in SETTINGS.items()}
         del named[""]
         return {**named, "bind": self.bind_host, "port": str(self.port)}
 
     def for_consensus(self) -> dict[str, Any]:
-        """All but passwords of clients, as msgpack can carry it; see `from_serving`."""
+        """Return everything except the clients' password, for msgpack; see `from_serving`."""
         names = [name for name, one in SETTINGS.items() if not one.secret]
         names += ["cluster_secret", "tls_key_file_pass", "load", "segment_bytes"]
         return {name: getattr(self, name) for name in names}
 
     @classmethod
     def from_serving(cls, given: Mapping[str, Any]) -> "Settings":
-        """The settings in a START frame, read once more. Raises ConfigError."""
+        """Rebuild and check the settings of a START frame. Raises ConfigError."""
         own = {"load", "segment_bytes"} & set(given)
         try:
             settings = cls(**{name: value for name, value in given.items() if name not in own})
         except TypeError as error:
-            raise ConfigError(f"the settings are not those of this version: {error}") from None
+            raise ConfigError(f"the settings come from another version: {error}") from None
         for name in own:
             setattr(settings, name, given[name])
         return settings
@@ -757,8 +769,16 @@ SETTINGS: Final[dict[str, Setting]] = {
 }
 
 
-# Without what is said of the settings: so that help(RaftNode) shows types.
+# Strip the `Setting` annotations, so that help(RaftNode) shows plain types.
 Settings.__init__.__annotations__ = {**get_type_hints(Settings.__init__), "return": None}
+
+
+def _one_password(text: str | None, file: str | None) -> str | None:
+    if file is None:
+        return text
+    if text is not None:
+        raise ConfigError(f"give a password either directly or in {file}, not both")
+    return read_password_file(file)
 
 
 def _absolute(folder: str) -> str:
@@ -766,5 +786,5 @@ def _absolute(folder: str) -> str:
         return os.path.abspath(folder)
     except OSError as error:  # no working directory
         raise ConfigError(
-            f"where is folder {folder}? The working directory cannot be found: {error.strerror}"
+            f"cannot resolve {folder}; the working directory cannot be found: {error.strerror}"
         ) from None

@@ -72,7 +72,7 @@ BAD: dict[str, list[str]] = {
     "heartbeat_ms": ["9", "60001", "x", "1.5", "9" * 5000],
     "election_ms": ["600000-700000", "300-300", "600-300", "x", "1-2-3", "300-600001", "300001"],
     "log_max": ["0", "-1", "x", "\u0663", "\u00b2", ""],
-    "password": [""],
+    "password": ["", "\n"],
     "idle_seconds_max": ["-1", "x"],
     "clients_max": ["0", "x"],
     "notify_events": ["a", "KEQ"],
@@ -96,7 +96,8 @@ SWITCHES = {
 
 
 def test_every_setting_is_tried_here() -> None:
-    assert GOOD.keys() | SWITCHES == SETTINGS.keys()
+    files = {"password_file", "tls_key_pass_file"}  # in test_passwords.py
+    assert GOOD.keys() | SWITCHES | files == SETTINGS.keys()
 
 
 def parse(name: str, text: str) -> argparse.Namespace:
@@ -154,10 +155,10 @@ def test_a_bad_value_is_refused_in_the_same_words_everywhere(
         ({"peer": True}, "get_peers"),
         ({"ensemble": ["2"]}, "must be a dict"),
         ({"ensemble": {str(n): f"127.0.0.1:{n}" for n in range(2, 40)}}, "at most 32 members"),
-        ({"reads": None}, "reads: None is not a text"),
+        ({"reads": None}, "reads: None is not a string"),
         ({"tls_port": 5011}, "port 5011 is for nodes"),
         ({"tls_cluster": True}, "TLS needs --tls-cert-file"),
-        ({"tls_port": 5010, "tls_cert_file": "a", "tls_key_file": "b"}, "who signs certificates"),
+        ({"tls_port": 5010, "tls_cert_file": "a", "tls_key_file": "b"}, "needs --tls-ca-cert-file"),
         ({"cluster_secret": "a", "cluster_secret_file": "b"}, "not both"),
     ],
 )

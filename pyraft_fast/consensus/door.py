@@ -27,7 +27,7 @@ from pyraft_fast._wire import Frame, encode_frame
 from pyraft_fast.consensus.answers import Answers
 from pyraft_fast.consensus.frames import Fields, FrameType
 from pyraft_fast.errors import ProtocolError
-from pyraft_fast.security.certificates import Between, files_of, for_nodes, reason_of
+from pyraft_fast.security.certificates import NodeContexts, files_of, reason_of
 from pyraft_fast.security.kept import Kept
 from pyraft_fast.security.lobby import Lobby
 from pyraft_fast.security.secrets import (
@@ -35,11 +35,12 @@ from pyraft_fast.security.secrets import (
     CALLING,
     CODE_BYTES,
     NONCE_BYTES,
+    Secret,
     code_of,
     key_of,
     read_secret,
 )
-from pyraft_fast.security.tunnel import Tunnel, make_room
+from pyraft_fast.security.tunnel import MutualTunnel, Tunnel, make_room
 from pyraft_fast.settings import Settings
 
 HANDSHAKES_MAX: Final = 64  # of TLS, under way on the port for nodes
@@ -60,7 +61,7 @@ class Way(NamedTuple):
     """How a connection is opened."""
 
     has_tls: bool
-    has_proof: bool
+    key: bytes  # of the secret; empty for no proof
 
 
 class Unproven(ProtocolError):
@@ -78,19 +79,21 @@ class Door:
 
         self.who = who
         self.accepts_unproven = settings.accept_unproven
-        self._secret: Kept[list[bytes]] | None = None
-        self._contexts: Kept[Between] | None = None
+        self._secret: Kept[Secret] | None = None
+        self._contexts: Kept[NodeContexts] | None = None
         if settings.has_secret:
             self._secret = Kept(
                 "cluster secret",
                 lambda: read_secret(settings.cluster_secret, settings.cluster_secret_file),
+                Secret.check_successor,
                 lambda: [settings.cluster_secret_file],
                 warn,
             )
         if settings.tls_cluster:
             self._contexts = Kept(
                 "certificate for nodes",
-                lambda: for_nodes(settings),
+                lambda: NodeContexts(settings),
+                NodeContexts.check_successor,
                 lambda: files_of(settings),
                 warn,
             )
@@ -105,19 +108,30 @@ class Door:
     @property
     def keys(self) -> list[bytes]:
         """The lines of the secret; none where nobody has to know one."""
-        return [] if self._secret is None else self._secret.get()
+        return [] if self._secret is None else self._secret.get().accepted
+
+    def facts(self) -> list[dict[str, object]]:
+        """Reload the files if they have changed, and describe them for monitoring."""
+        found = [] if self._secret is None else [self._secret.facts()]
+        if self._contexts is not None:
+            found.append({**self._contexts.facts(), "expires": self._between().expires})
+        return found
 
     def ways(self) -> list[Way]:
         """How to open a connection: the first that the called node understands."""
-        wanted = Way(self.has_tls, self._secret is not None)
-        if not self.accepts_unproven:
-            return [wanted]
-        return list(dict.fromkeys([wanted, Way(False, wanted.has_proof), Way(False, False)]))
+        keys = [b""] if self._secret is None else self._secret.get().offered
+        ways = [Way(self.has_tls, key) for key in keys]
+        if self.accepts_unproven:
+            ways += [Way(False, key) for key in (*keys, b"")]
+        return list(dict.fromkeys(ways))
 
     def lead_out(self, opening: Opening) -> Tunnel:
         """TLS for a connection that this node opens."""
-        context = self._between().calling
-        return Tunnel(opening, context, self._room, is_server=False, failed=opening.connection_lost)
+        contexts, failed = self._between(), opening.connection_lost
+        above: Opening | Tunnel = opening
+        if contexts.is_server_only:  # see MutualTunnel
+            above = Tunnel(opening, contexts.server, self._room, is_server=True, failed=failed)
+        return Tunnel(above, contexts.client, self._room, is_server=False, failed=failed)
 
     def lead_in(self, caller: Any, failed: Callable[[Exception | None], None]) -> Any:
         """What is to receive the first bytes of an accepted connection, for `caller`.
@@ -129,17 +143,18 @@ class Door:
         if self._lobby is None:
             loop = asyncio.get_running_loop()
             self._lobby = Lobby(loop, HANDSHAKES_MAX, HANDSHAKE_SECONDS_MAX)
-        return Tunnel(
+        contexts = self._between()
+        return MutualTunnel(
             caller,
-            self._between().called,
+            contexts.server,
             self._room,
-            is_server=True,
+            verifier=contexts.client,
             lobby=self._lobby,
             failed=failed,
             is_plain_taken=True,
         )
 
-    def _between(self) -> Between:
+    def _between(self) -> NodeContexts:
         if self._contexts is None:
             raise ProtocolError("this node has no certificate for others")
         return self._contexts.get()
@@ -240,7 +255,7 @@ class Opening(Answers):
         self._protocol = protocol
         self._door = door
         self._to = to
-        self._key = door.keys[0] if way.has_proof else b""
+        self._key = way.key
         self._nonces: list[bytes] = []
         self._transport: Any = None
         loop = asyncio.get_running_loop()

@@ -307,14 +307,14 @@ class Node:
     def status(self, request_id: int) -> None:
         """The serving side wants figures for INFO; DONE follows at once."""
         disk = self._disk
-        if self._driver is None or disk is None:
-            self._parent.done(request_id, {"role": "joining", "cluster": 0}, "", "")
-        else:
+        value: dict[str, object] = {"role": "joining", "cluster": 0}
+        if self._driver is not None and disk is not None:
             value = status_of(
                 self._driver, self._identity, self._settings.fsync, disk.stats(), self.links.is_up
             )
             value["links_unproven"] = self.server.unproven()
-            self._parent.done(request_id, value, "", "")
+        value["credentials"] = [] if self.door is None else self.door.facts()
+        self._parent.done(request_id, value, "", "")
 
     def digests(self, nid: str, note: bytes) -> None:
         """A note of the serving side's guard for other members."""

@@ -1,92 +1,90 @@
-"""What is made of files, and made anew when they have changed.
+"""A value that is loaded from files and reloaded when they change.
 
-Certificates run out and secrets change while a node runs. Whoever uses them asks `get` each time,
-which looks at the files once a second at most. Where nothing can be made of the new ones, a line in
-the log says so, once, and the old ones stay in use.
+Certificates and secrets are replaced while a node runs. Callers use `get` each time they need the
+value, and it checks the files at most once a second. If the new files are refused, the old value
+stays in use and the reason is logged once.
 """
 
 from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from typing import Final, Generic, TypeVar
 
 from pyraft_fast.errors import ConfigError
 
 LOOK_SECONDS: Final = 1.0
+RETRY_SECONDS: Final = 30.0  # refused files can become good: a certificate that is not valid yet
 
 T = TypeVar("T")
-Stamps = list[tuple[str, int, int, int]]
 
 
 class Kept(Generic[T]):
-    """One thing made by `make` of the files that `files` names. Raises ConfigError as `make` does.
+    """The value that `load` builds from `files`. Raises ConfigError if the first load fails.
 
-    `warn` gets a line when the files have changed: what is in use from then on, or why not. `word`
-    is a setting that counts besides them.
+    `check(old, new)` raises ConfigError to refuse a new value. `warn` gets a line for each change.
     """
 
     def __init__(
         self,
         what: str,
-        make: Callable[[], T],
-        files: Callable[[], Iterable[str | None]],
+        load: Callable[[], T],
+        check: Callable[[T, T], None],
+        files: Callable[[], Sequence[str | None]],
         warn: Callable[[str], None],
-        word: Callable[[], str] = str,
     ) -> None:
         self._what = what
-        self._make = make
+        self._load = load
+        self._check = check
         self._files = files
         self._warn = warn
-        self._word = word
-        self._made_of = self._name()
+        self._names = files()  # CONFIG SET may name others
         self._stamps = self._look()
-        self._value = make()
-        self._looked = time.monotonic()
+        self._value = load()
+        self._looked = self._tried = time.monotonic()
+        self._changes = 0
+        self._problem = ""
 
     def get(self) -> T:
-        """What is in use now."""
-        now, made_of = time.monotonic(), self._name()
-        if now - self._looked >= LOOK_SECONDS or made_of != self._made_of:
-            self._looked, self._made_of = now, made_of
+        """Return the value in use."""
+        now, names = time.monotonic(), self._files()
+        if now - self._looked >= LOOK_SECONDS or names != self._names:
+            self._looked, self._names = now, names
             stamps = self._look()
-            if stamps != self._stamps:
-                self._stamps = stamps
-                self._renew()
+            if stamps != self._stamps or (self._problem and now - self._tried >= RETRY_SECONDS):
+                self._stamps, self._tried = stamps, now
+                self._reload()
         return self._value
 
-    def _renew(self) -> None:
+    def facts(self) -> dict[str, object]:
+        """For monitoring: how often the value changed, and why the current files are refused."""
+        self.get()
+        return {"name": self._what, "changes": self._changes, "problem": self._problem}
+
+    def _reload(self) -> None:
         try:
-            self._value = self._make()
+            value = self._load()
+            self._check(self._value, value)
         except ConfigError as error:
-            self._warn(f"the new {self._what} cannot be used, so the old stays in use: {error}")
-        else:
+            if str(error) != self._problem:
+                self._problem = str(error)
+                self._warn(f"cannot reload the {self._what}, so the old one stays in use: {error}")
+            return
+        self._problem = ""
+        if value != self._value:
+            self._value = value
+            self._changes += 1
             self._warn(f"the {self._what} has changed, and the new one is in use")
 
-    def _name(self) -> list[str | None]:
-        """What it is made of, by name: other files may be named while the node runs."""
-        return [self._word(), *self._files()]
-
-    def _look(self) -> Stamps:
-        """What tells whether a file is another one than before."""
-        stamps: Stamps = [(self._word(), 0, 0, 0)]
-        for file in filter(None, self._files()):
+    def _look(self) -> list[tuple[str, int, int, int]]:
+        """Return a stamp for each file that changes with its content or its permissions."""
+        stamps = []
+        for file in filter(None, self._names):
             try:
                 found = os.stat(file)
             except OSError:
                 stamps.append((file, 0, 0, 0))
             else:
-                stamps.append((file, found.st_ino, found.st_size, found.st_mtime_ns))
+                stamps.append((file, found.st_ino, found.st_size, found.st_ctime_ns))
         return stamps
-
-
-def read_file(file: str, bytes_max: int) -> str:
-    """A short text file. Raises ConfigError that names it."""
-    try:
-        with open(file, "rb") as opened:
-            return opened.read(bytes_max).decode()
-    except OSError as error:
-        raise ConfigError(f"{file} cannot be read: {error.strerror}") from None
-    except UnicodeDecodeError:
-        raise ConfigError(f"{file} is no text") from None

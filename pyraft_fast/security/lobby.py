@@ -1,4 +1,4 @@
-"""Where connections are that have yet to show who they are: few of them, and not for long."""
+"""Limits how many connections may be in their handshake, and for how long."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Protocol
 
 
 class Guest(Protocol):
-    """One of them."""
+    """A connection that has not finished its handshake."""
 
     def abort(self) -> None:
         """Close at once."""
@@ -15,27 +15,28 @@ class Guest(Protocol):
 
 
 class Lobby:
-    """Holds `guests_max` for `seconds` each. When it is full, who has waited longest has to go: so
-    strangers who say nothing keep nobody out.
+    """Holds up to `guests_max` connections for `seconds` each.
+
+    When it is full, the oldest is closed, so silent connections cannot lock others out.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, guests_max: int, seconds: float) -> None:
         self._loop = loop
         self._guests_max = guests_max
         self._seconds = seconds
-        self._guests: dict[Guest, asyncio.TimerHandle] = {}  # in the order they came
+        self._guests: dict[Guest, asyncio.TimerHandle] = {}  # oldest first
 
     def __len__(self) -> int:
         return len(self._guests)
 
     def enter(self, guest: Guest) -> None:
-        """Somebody came."""
+        """Add a new connection."""
         if len(self._guests) >= self._guests_max:
             self._expel(next(iter(self._guests)))
         self._guests[guest] = self._loop.call_later(self._seconds, self._expel, guest)
 
     def leave(self, guest: Guest) -> None:
-        """It has shown who it is, or is gone."""
+        """Remove a connection that has finished its handshake or has closed."""
         timer = self._guests.pop(guest, None)
         if timer is not None:
             timer.cancel()

@@ -1,8 +1,7 @@
-"""TLS between a transport and a protocol, each of which finds in it what asyncio's other half is.
+"""A TLS layer for asyncio: a protocol to the transport below, a transport to the protocol above.
 
-The protocol above hears of the connection when the handshake is done. Until then the connection is
-in a `Lobby`, and costs what OpenSSL needs for it. Received bytes pass through memory that all
-tunnels of a loop share.
+The protocol above learns of the connection once the handshake is done. Until then the connection
+waits in a `Lobby` and costs only what OpenSSL needs. All tunnels of a loop share a receive buffer.
 """
 
 from __future__ import annotations
@@ -17,29 +16,29 @@ from pyraft_fast.limits import KIB
 from pyraft_fast.security.lobby import Lobby
 
 ROOM_BYTES: Final = 256 * KIB
-PIECE_BYTES: Final = 256 * KIB  # encrypted at a time: more would lie in memory twice
-HANDSHAKE: Final = b"\x16\x03"  # what any client of TLS begins with
-VERSIONS: Final = range(1, 5)  # of TLS, in the byte behind that
+PIECE_BYTES: Final = 256 * KIB  # encrypted at a time, so that large writes are not held twice
+HANDSHAKE: Final = b"\x16\x03"  # the first bytes from any TLS client
+VERSIONS: Final = range(1, 5)  # of TLS, in the third byte
 
 
 def make_room() -> memoryview:
-    """Memory for the tunnels of one loop."""
+    """Allocate the receive buffer for the tunnels of one loop."""
     return memoryview(bytearray(ROOM_BYTES))
 
 
 def is_tls(data: bytes) -> bool:
     """Whether these first bytes begin a handshake.
 
-    As the first frame between nodes they would claim a length that none may have.
+    They cannot be mistaken for a frame between nodes, whose length would be over the limit.
     """
     return data[:2] == HANDSHAKE and (len(data) < 3 or data[2] in VERSIONS)
 
 
 class Tunnel(asyncio.BufferedProtocol):
-    """One connection. `failed` is told if it ends before the handshake is done, and of what.
+    """One connection. If it ends during the handshake, `failed` is called with the error.
 
-    With `is_plain_taken`, who speaks no TLS gets through as it is: then the protocol above has the
-    transport below for itself.
+    With `is_plain_taken`, a peer that does not speak TLS is connected directly to the protocol
+    above.
     """
 
     def __init__(
@@ -68,7 +67,7 @@ class Tunnel(asyncio.BufferedProtocol):
         self._error: Exception | None = None
         self._above = above
 
-    # The protocol of the transport below
+    # Called by the transport below
 
     def connection_made(self, transport: Any) -> None:
         self._below = transport
@@ -91,7 +90,7 @@ class Tunnel(asyncio.BufferedProtocol):
             self._deliver()
 
     def eof_received(self) -> bool:
-        """The other side sends no more; the protocol above may still want to answer."""
+        """The peer has finished sending; the protocol above may still want to answer."""
         if not (self._is_open and self._above.eof_received()):
             self.close()
         return True
@@ -117,7 +116,7 @@ class Tunnel(asyncio.BufferedProtocol):
     # Handshake
 
     def _shake_hands(self) -> bool:
-        """Go on with it; whether it is done."""
+        """Continue the handshake, and return whether it is done."""
         try:
             self._engine.do_handshake()
         except ssl.SSLWantReadError:
@@ -125,7 +124,7 @@ class Tunnel(asyncio.BufferedProtocol):
             return False
         except ssl.SSLError as error:
             self._error = error
-            self._send()  # it tells the other side why
+            self._send()  # the alert that tells the peer why
             self._is_closing = True
             self._below.close()
             return False
@@ -136,7 +135,7 @@ class Tunnel(asyncio.BufferedProtocol):
         return True
 
     def _begin(self) -> None:
-        """The handshake is done."""
+        """Tell the protocol above that the handshake is done."""
         self._above.connection_made(self)
 
     def _leave_lobby(self) -> None:
@@ -144,7 +143,7 @@ class Tunnel(asyncio.BufferedProtocol):
             self._lobby.leave(self)
 
     def _step_aside(self, data: bytes) -> None:
-        """The protocol above speaks to the transport below itself; `data` came already."""
+        """Connect the protocol above directly to the transport, and pass it the first `data`."""
         self._leave_lobby()
         above = self._above
         self._below.set_protocol(above)
@@ -160,9 +159,9 @@ class Tunnel(asyncio.BufferedProtocol):
     # Bytes
 
     def _deliver(self) -> None:
-        """Hand on what came, as long as the protocol above takes it."""
+        """Deliver received data until the protocol above pauses reading."""
         above = self._above
-        is_full = True  # what does not fill the room is all of a record
+        is_full = True  # a read that does not fill the buffer has finished its record
         while self._is_reading and (is_full or self._incoming.pending):
             room = above.get_buffer(-1)
             count = self._read(room)
@@ -172,10 +171,10 @@ class Tunnel(asyncio.BufferedProtocol):
                 break
             is_full = count == len(room)
             above.buffer_updated(count)
-            above = self._above  # it may have put another one into its place
+            above = self._above  # it may have called set_protocol
 
     def _end(self) -> None:
-        """The other side said that it sends no more."""
+        """Handle the peer's close_notify."""
         self._is_reading = False
         self._below.pause_reading()
         self.eof_received()
@@ -184,11 +183,11 @@ class Tunnel(asyncio.BufferedProtocol):
         return bool(self._incoming.pending or self._engine.pending())
 
     def _read(self, room: memoryview) -> int:
-        """Decrypt one record; 0 at the end of all, -1 while none is complete."""
+        """Decrypt a record. Returns its size, 0 at the end of the stream, -1 if incomplete."""
         try:
             count = self._engine.read(len(room), room)
         except ssl.SSLWantReadError:
-            self._send()  # it may have answered by itself
+            self._send()  # OpenSSL may have a reply of its own
             return -1
         except ssl.SSLError as error:
             self._break(error)
@@ -211,10 +210,10 @@ class Tunnel(asyncio.BufferedProtocol):
             count = self._engine.write(data)
         self._below.write(self._outgoing.read())
 
-    # The transport of the protocol above
+    # Called by the protocol above
 
     def write(self, data: Any) -> None:
-        """Send it, or keep it until the transport below takes it."""
+        """Encrypt `data` and pass it to the transport below."""
         if self._is_closing or not data:
             return
         try:
@@ -228,7 +227,7 @@ class Tunnel(asyncio.BufferedProtocol):
             self._break(error)
 
     def writelines(self, parts: Iterable[Any]) -> None:
-        """Send them, in as few records as it takes; long ones are not copied for that."""
+        """Send `parts` in as few records as possible, without copying the long ones."""
         short: list[Any] = []
         for part in parts:
             if len(part) <= PIECE_BYTES:
@@ -240,7 +239,7 @@ class Tunnel(asyncio.BufferedProtocol):
         self.write(b"".join(short))
 
     def close(self) -> None:
-        """Read no more, send what is unsent, then close."""
+        """Stop reading, flush, then close."""
         if not self._is_closing:
             self._is_closing = True
             self._is_reading = False
@@ -248,7 +247,7 @@ class Tunnel(asyncio.BufferedProtocol):
             self._below.close()
 
     def _say_end(self) -> None:
-        """That the end is no accident; nobody waits for the answer."""
+        """Send close_notify, without waiting for the peer's."""
         if self._is_open and not self._below.is_closing():
             with contextlib.suppress(ssl.SSLError):
                 self._engine.unwrap()
@@ -261,16 +260,16 @@ class Tunnel(asyncio.BufferedProtocol):
         self._below.abort()
 
     def is_closing(self) -> bool:
-        """Whether it is closed or on its way there."""
+        """Whether the connection is closing or closed."""
         return self._is_closing or bool(self._below.is_closing())
 
     def pause_reading(self) -> None:
-        """Hand nothing on until `resume_reading`."""
+        """Deliver nothing until `resume_reading`."""
         self._is_reading = False
         self._below.pause_reading()
 
     def resume_reading(self) -> None:
-        """Go on with what came meanwhile, then with what comes."""
+        """Deliver the buffered data, then read on."""
         if self._is_closing or self._is_reading:
             return
         self._is_reading = True
@@ -285,21 +284,47 @@ class Tunnel(asyncio.BufferedProtocol):
             self._below.resume_reading()
 
     def is_reading(self) -> bool:
-        """Whether the protocol above gets bytes as they come."""
+        """Whether the protocol above gets bytes as they arrive."""
         return self._is_reading
 
     def set_protocol(self, protocol: Any) -> None:
-        """From now on another protocol is above."""
+        """Replace the protocol above."""
         self._above = protocol
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """`ssl_object`, or what the transport below knows."""
+        """Return `ssl_object`, or ask the transport below."""
         return self._engine if name == "ssl_object" else self._below.get_extra_info(name, default)
 
     def get_write_buffer_size(self) -> int:
-        """Bytes that are unsent, encrypted."""
+        """Return the number of encrypted bytes not yet sent."""
         return int(self._below.get_write_buffer_size())
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """As the transport below has it."""
+        """Set the limits of the transport below."""
         self._below.set_write_buffer_limits(high=high, low=low)
+
+
+class MutualTunnel(Tunnel):
+    """The server side of a connection whose caller must hold a certificate, of either purpose.
+
+    OpenSSL rejects a server-only certificate from a client. So a caller that showed none has to be
+    the server of a second TLS session inside the first, which `verifier` checks:
+
+        caller ── client of the outer session ──► this node shows its certificate
+        caller shows its certificate ◄── client of the inner session ── this node
+
+    All data pass through both. If the inner session ended after its handshake, a caller could relay
+    that handshake to a real node and then speak in its name.
+    """
+
+    def __init__(self, *args: Any, verifier: ssl.SSLContext, **options: Any) -> None:
+        super().__init__(*args, is_server=True, **options)
+        self._verifier = verifier
+
+    def _begin(self) -> None:
+        if not self._engine.getpeercert():
+            self._above = Tunnel(
+                self._above, self._verifier, self._room, is_server=False, lobby=self._lobby,
+                failed=self._failed,
+            )  # fmt: skip
+        super()._begin()

@@ -20,7 +20,7 @@ from pyraft_fast.consensus.identity import Hello, Identity
 from pyraft_fast.errors import RaftException
 from pyraft_fast.security.secrets import CALLED, CALLING, code_of
 from pyraft_fast.settings import Settings
-from tests.certificates import Authority
+from tests.certificates import BOTH, SERVER_ONLY, Authority
 from tests.consensus.hosts import Host, run_with, until
 
 SECRET = "a secret that only nodes know"
@@ -250,3 +250,64 @@ def test_a_secret_is_changed_line_by_line(tmp_path: Path) -> None:
             await until(link(other, one))
 
     run_with(hosts, test)
+
+
+def certified(nid: str, signer: Authority, purposes: list[str], **given: Any) -> Host:
+    """A node that trusts ca.crt, with a certificate from `signer`."""
+    cert, key = signer.sign(nid, purposes=purposes)
+    return with_door(
+        nid, tls_cluster=True, tls_cert_file=cert, tls_key_file=key,
+        tls_ca_cert_file=signer.folder / "ca.crt", **given,
+    )  # fmt: skip
+
+
+@pytest.mark.parametrize(("purposes", "secret"), [(SERVER_ONLY, None), (BOTH, SECRET)])
+def test_a_server_only_certificate_links_both_ways(
+    tmp_path: Path, purposes: list[str], secret: str | None
+) -> None:
+    authority = Authority(tmp_path)
+    one = certified("n1", authority, SERVER_ONLY, cluster_secret=secret)
+    two = certified("n2", authority, purposes, cluster_secret=secret)
+    body = bytes(range(251)) * 4000
+
+    async def test() -> None:
+        await until(link(one, two))
+        await until(link(two, one))
+        assert one.links.send("n2", [encode_frame(FrameType.DIGESTS, {}, len(body)), body])
+        await until(lambda: two.frames)
+        assert two.frames == [("n1", FrameType.DIGESTS, {}, body)]
+
+    run_with([one, two], test)
+
+
+@pytest.mark.parametrize("case", ["another authority", "no certificate", "a web server"])
+def test_a_caller_without_a_client_certificate_is_still_checked(tmp_path: Path, case: str) -> None:
+    authority = Authority(tmp_path)
+    signer = Authority(tmp_path, "other") if case == "another authority" else authority
+    one = certified("n1", signer, SERVER_ONLY)
+    two = certified("n2", authority, BOTH if case == "a web server" else SERVER_ONLY)
+    two.answers = lambda op, args: {"op": op}
+    assert one.door is not None
+    contexts = one.door._between()
+    contexts.client, contexts.is_server_only = authority.context(), case != "no certificate"
+    contexts.client.check_hostname = False
+
+    async def test() -> None:
+        with pytest.raises(Unreachable):
+            await ask(Address("127.0.0.1", two.port), "PROBE", {}, 5.0, one.door)
+
+    run_with([one, two], test)
+
+
+def test_a_secret_with_a_byte_order_mark_still_meets_the_last_release(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    new = with_door("n1", cluster_secret="\ufeff" + SECRET)
+    monkeypatch.setattr("pyraft_fast.security.secrets.trim", str.strip)
+    old = with_door("n2", cluster_secret="\ufeff" + SECRET)
+
+    async def test() -> None:
+        await until(link(new, old))
+        await until(link(old, new))
+
+    run_with([new, old], test)

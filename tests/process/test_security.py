@@ -220,7 +220,7 @@ def test_a_new_certificate_is_taken_and_a_broken_one_is_not(secured: Secured) ->
     before = serial(port, files)
     cert = secured.authority.folder / "node1.crt"
     cert.write_text("no certificate")
-    eventually(lambda: "the old stays in use" in node.text(), what=node.text)
+    eventually(lambda: "the old one stays in use" in node.text(), what=node.text)
     assert serial(port, files) == before
     secured.authority.sign("node1")
     eventually(lambda: serial(port, files) != before, what=node.text)
@@ -245,7 +245,7 @@ def test_a_node_whose_clients_all_speak_tls(node: Node, tmp_path: Path) -> None:
         eventually(client.ping, what=node.text)
         other, key = authority.sign("other")
         client.config_set("tls-cert-file", other, "tls-key-file", key)
-        with pytest.raises(redis.ResponseError, match="cannot be read"):
+        with pytest.raises(redis.ResponseError, match="cannot read"):
             client.config_set("tls-cert-file", "/nowhere.crt")
         assert client.config_get("tls-cert-file") == {"tls-cert-file": other}
     with connect(node.port) as client, pytest.raises(redis.ConnectionError):
@@ -259,10 +259,10 @@ def test_what_cannot_be_used_is_named_at_the_start(node: Node, tmp_path: Path) -
     short = tmp_path / "short"
     short.write_text("1234\n")
     for flags, why in [
-        (["--cluster-secret-file", str(short)], "less than 16 characters"),
-        (["--cluster-secret-file", "/nowhere"], "/nowhere cannot be read"),
+        (["--cluster-secret-file", str(short)], "fewer than 16 characters"),
+        (["--cluster-secret-file", "/nowhere"], "cannot read /nowhere"),
         (["--tls-cluster"], "--tls-cert-file and --tls-key-file"),
-        (["--tls-cluster", "--tls-cert-file", str(short), "--tls-key-file", str(short)], "signs"),
+        (["--tls-cluster", "--tls-cert-file", str(short), "--tls-key-file", str(short)], "-ca-"),
     ]:
         node.start(*flags)
         assert node.process is not None

@@ -9,7 +9,7 @@ import pytest
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.security import kept
 from pyraft_fast.security.kept import Kept
-from pyraft_fast.security.secrets import read_secret
+from pyraft_fast.security.secrets import Secret, read_secret
 
 FIRST, SECOND = "the first secret of all", "the second secret of all"
 
@@ -20,18 +20,38 @@ def test_a_changed_file_counts_and_a_broken_one_does_not(
     monkeypatch.setattr(kept, "LOOK_SECONDS", 0.0)
     file, lines = tmp_path / "secret", list[str]()
     file.write_text(f"\n {FIRST} \n")
-    secret = Kept("secret", lambda: read_secret(None, str(file)), lambda: [str(file)], lines.append)
-    assert secret.get() == [FIRST.encode()]
-    file.write_text("short")
-    assert secret.get() == secret.get() == [FIRST.encode()]
+    secret = Kept(
+        "secret", lambda: read_secret(None, str(file)), Secret.check_successor,
+        lambda: [str(file)], lines.append,
+    )  # fmt: skip
+    for text in ("short", FIRST[:20]):
+        file.write_text(text)
+        assert secret.get().accepted == secret.get().accepted == [FIRST.encode()]
     file.unlink()
-    assert secret.get() == [FIRST.encode()]
-    assert [line.split(": ")[0] for line in lines] == [
-        "the new secret cannot be used, so the old stays in use"
-    ] * 2
+    assert secret.get().accepted == [FIRST.encode()]
+    assert "No such file" in str(secret.facts()["problem"])
+    assert ["the old one stays in use" in line for line in lines] == [True] * 3
+    file.write_text(FIRST)
+    assert secret.facts() == {"name": "secret", "changes": 0, "problem": ""}
     file.write_text(f"{SECOND}\n{FIRST}")
-    assert secret.get() == [SECOND.encode(), FIRST.encode()]
-    assert len(lines) == 3
+    assert secret.get().accepted == [SECOND.encode(), FIRST.encode()]
+    assert (len(lines), secret.facts()["changes"]) == (4, 1)
+
+
+def test_refused_files_are_tried_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(kept, "LOOK_SECONDS", 0.0)
+    monkeypatch.setattr(kept, "RETRY_SECONDS", 0.0)
+    file, lines, reasons = tmp_path / "certificate", list[str](), ["not valid yet"] * 2
+
+    def check(old: str, new: str) -> None:
+        if reasons:
+            raise ConfigError(reasons.pop())
+
+    file.write_text("old")
+    value = Kept("certificate", file.read_text, check, lambda: [str(file)], lines.append)
+    file.write_text("newer")
+    assert [value.get() for _ in range(3)] == ["old", "old", "newer"]
+    assert len(lines) == 2
 
 
 @pytest.mark.parametrize(
@@ -39,7 +59,7 @@ def test_a_changed_file_counts_and_a_broken_one_does_not(
     [
         ("", "is empty"),
         (" \n\n", "is empty"),
-        (f"{FIRST}\nshort", "less than 16 characters"),
+        (f"{FIRST}\nshort", "fewer than 16 characters"),
         ("\n".join([FIRST] * 9), "more than 8 lines"),
     ],
 )

@@ -5,11 +5,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-import ssl
 from typing import Final
 
 from pyraft_fast.errors import broken
-from pyraft_fast.security.certificates import files_of, for_clients, reason_of
+from pyraft_fast.security.certificates import ClientContexts, files_of, reason_of
 from pyraft_fast.security.kept import Kept
 from pyraft_fast.security.lobby import Lobby
 from pyraft_fast.security.tunnel import make_room
@@ -43,15 +42,16 @@ class Ports:
     ) -> None:
         self._loop = loop
         self._desk = desk
+        self._settings = settings
         self._silent_until = 0.0
-        self._context: Kept[ssl.SSLContext] | None = None
+        self._context: Kept[ClientContexts] | None = None
         if settings.tls_port:
             self._context = Kept(
                 "certificate for clients",
-                lambda: for_clients(settings),
+                lambda: ClientContexts(settings),
+                ClientContexts.check_successor,
                 lambda: files_of(settings),
                 logger.warning,
-                lambda: settings.tls_auth_clients,
             )
             self._room = make_room()
             self._lobby = Lobby(loop, HANDSHAKES_MAX, HANDSHAKE_SECONDS_MAX)
@@ -66,9 +66,8 @@ class Ports:
     def _secured(self) -> SecuredStream:
         if self._context is None:
             raise broken("a port for TLS has certificates")
-        return SecuredStream(
-            self._plain, self._context.get(), self._room, self._lobby, self._not_secured
-        )
+        context = self._context.get().for_mode(self._settings.tls_auth_clients)
+        return SecuredStream(self._plain, context, self._room, self._lobby, self._not_secured)
 
     def _not_secured(self, error: Exception | None) -> None:
         """A handshake failed; whoever looks for the reason finds one, and not all of them."""
@@ -81,6 +80,11 @@ class Ports:
         """Look whether there are other certificates."""
         if self._context is not None:
             self._context.get()
+
+    def facts(self) -> list[dict[str, object]]:
+        """Describe the certificate for monitoring, if there is one."""
+        kept = self._context
+        return [] if kept is None else [{**kept.facts(), "expires": kept.get().expires}]
 
     def stop_accepting(self) -> None:
         """Let nobody in any more; who is in stays."""
