@@ -21,7 +21,7 @@ from libc.string cimport memcpy, strpbrk
 from lupa import lua51
 
 from pyraft_fast.errors import CommandError, ReplyError
-from pyraft_fast.protocol.replies import Map, Status
+from pyraft_fast.protocol.replies import BigNumber, Boolean, Formatted, Map, Status
 
 cdef extern from "Python.h":
     ctypedef struct PyThreadState
@@ -41,6 +41,7 @@ include "_lua_api.pxi"
 cdef enum:
     BREATH_STEPS = 1000000  # some milliseconds, after which other threads may run
     ENDING_STEPS = 1000  # between the errors that end a script, should one be caught
+    REPLY_STEPS_MAX = 80000000  # ten million values; a table may contain itself many times
     RESULTS_MAX = 8000  # that Lua's stack takes
 
 
@@ -49,7 +50,8 @@ cdef class State:
     """An interpreter, for one thread at a time.
 
     A script that takes more than `steps_max` steps ends with the error `too_long`. Its commands are
-    answered by `journal.next(words, version of RESP)`.
+    answered by `journal.next(words, version of RESP)`. If `is_metered`, the script is also charged
+    `journal.steps` after each command, and for the values that it passes.
     """
 
     cdef lua_State* lua
@@ -61,11 +63,20 @@ cdef class State:
     cdef readonly object journal
     cdef int protocol
 
-    def __cinit__(self, size_t memory_bytes_max, long long steps_max, bytes too_long not None, /):
+    def __cinit__(
+        self,
+        size_t memory_bytes_max,
+        long long steps_max,
+        bytes too_long not None,
+        bint is_metered=False,
+        /,
+    ):
+        self.bounds.is_metered = is_metered
         self.too_long = too_long
         self.steps_max = steps_max
         self.functions = []
         self.protocol = 2
+        self.bounds.reply_left = REPLY_STEPS_MAX
         self.bounds.most = memory_bytes_max
         self.bounds.too_long = PyBytes_AS_STRING(too_long)
         self.bounds.too_long_size = PyBytes_GET_SIZE(too_long)
@@ -85,13 +96,16 @@ cdef class State:
         self.protocol = 2
 
     def load(self, bytes text not None, bytes name not None, dict host not None, /):
-        """The functions that a text returns, which gets `host` and seven functions of this module.
+        """Run a chunk and return the functions that it returns. It gets `host` and then:
 
-        `call(...)` asks for a command: its reply, and whether that is an error. `set_protocol(2 or
-        3)` says how replies look from then on. `bounded(handler, work)` is an `xpcall` with the
-        bound of steps: what it returned, and whether it went well. `is_over()` tells whether that
-        has no steps left. `are_empty(tables)` is quicker than Lua. `unpack` is Lua's
-        own with a bound, and `search()` makes a table of functions that take patterns.
+        - `call(...)` runs a command, and returns its reply and whether that is an error.
+        - `set_protocol(2 or 3)` chooses the RESP version of later replies.
+        - `bounded(handler, work)` is `xpcall` with the step limit; it returns the result first.
+        - `is_over()` tells whether the steps are used up.
+        - `are_empty(tables)` is faster than the same check in Lua.
+        - `unpack` is Lua's, with a limit.
+        - `search()` returns a table of the string functions that take patterns.
+        - `meter()` returns `spend`, `priced`, `shifting` and `resuming` (_lua_meter.pxi).
         """
         cdef lua_State* lua = self.lua
         made = []
@@ -105,7 +119,8 @@ cdef class State:
             lua_pushcclosure(lua, are_empty, 0)
             lua_pushcclosure(lua, unpack, 0)
             lua_pushcclosure(lua, make_search, 0)
-            status = lua_pcall(lua, 8, LUA_MULTRET, 0)
+            lua_pushcclosure(lua, make_meter, 0)
+            status = lua_pcall(lua, 9, LUA_MULTRET, 0)
         if status:
             raise ValueError(f"cannot load {name.decode()}: {read(lua, -1, 0)}")
         while lua_gettop(lua) > 0:
@@ -143,6 +158,7 @@ cdef class Function:
             if state.raised is not None:
                 raised, state.raised = state.raised, None
                 raise raised
+            state.bounds.reply_left = REPLY_STEPS_MAX
             if status:
                 return False, read(lua, -1, 0)
             return lua_toboolean(lua, 1) != 0, read(lua, 2, 0)
@@ -159,7 +175,11 @@ cdef int call_bounded(lua_State* lua) noexcept:
     cdef long long steps = (<State> bounds.state).steps_max
     cdef int status
     bounds.steps_left = steps
-    lua_sethook(lua, count_steps, LUA_MASKCOUNT, <int> min(steps, BREATH_STEPS))
+    bounds.next_breath = steps - BREATH_STEPS
+    if bounds.is_metered:
+        lua_sethook(lua, sample_steps, LUA_MASKCOUNT, SAMPLE_STEPS)
+    else:
+        lua_sethook(lua, count_steps, LUA_MASKCOUNT, <int> min(steps, BREATH_STEPS))
     status = lua_pcall(lua, 0, 1, 1)
     lua_sethook(lua, NULL, 0, 0)
     lua_pushboolean(lua, status == 0)
@@ -223,11 +243,13 @@ cdef int set_protocol(lua_State* lua) noexcept:
 
 
 cdef int call_command(lua_State* lua) noexcept:
+    charge_call(lua)
     cdef int count = serve(lua, False)
     return lua_error(lua) if count < 0 else count
 
 
 cdef int call_function(lua_State* lua) noexcept:
+    charge_call(lua)
     cdef int count = serve(lua, True)
     return lua_error(lua) if count < 0 else count
 
@@ -242,6 +264,8 @@ cdef int serve(lua_State* lua, bint is_function) noexcept:
             count = push_all(state, (<object> lua_touserdata(lua, LUA_FIRST_UPVALUE))(*given(lua)))
         else:
             reply = state.journal.next(words_of(lua), state.protocol)
+            if state.bounds.is_metered:
+                charge(&state.bounds, state.journal.steps)
             push(state, reply, state.protocol)
             lua_pushboolean(lua, PyExceptionInstance_Check(reply))
             count = 2
@@ -253,5 +277,6 @@ cdef int serve(lua_State* lua, bint is_function) noexcept:
     return count
 
 
+include "_lua_meter.pxi"
 include "_lua_values.pxi"
 include "_lua_search.pxi"

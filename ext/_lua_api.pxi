@@ -24,6 +24,8 @@ cdef extern from *:
         F(double, lua_tonumber, (lua_State *, int)) \\
         F(const char *, lua_tolstring, (lua_State *, int, size_t *)) \\
         F(void *, lua_touserdata, (lua_State *, int)) \\
+        F(lua_CFunction, lua_tocfunction, (lua_State *, int)) \\
+        F(lua_State *, lua_tothread, (lua_State *, int)) \\
         F(void, lua_pushnil, (lua_State *)) \\
         F(void, lua_pushboolean, (lua_State *, int)) \\
         F(void, lua_pushnumber, (lua_State *, double)) \\
@@ -108,6 +110,8 @@ cdef extern from *:
     double lua_tonumber(lua_State* lua, int index) noexcept
     const char* lua_tolstring(lua_State* lua, int index, size_t* size) noexcept
     void* lua_touserdata(lua_State* lua, int index) noexcept
+    lua_CFunction lua_tocfunction(lua_State* lua, int index) noexcept
+    lua_State* lua_tothread(lua_State* lua, int index) noexcept
     void lua_pushnil(lua_State* lua) noexcept
     void lua_pushboolean(lua_State* lua, int value) noexcept
     void lua_pushnumber(lua_State* lua, double value) noexcept
@@ -168,7 +172,10 @@ if plain_locale == <locale_t> NULL:
 cdef struct Bounds:
     size_t used, most  # bytes
     bint strict  # whether more than `most` is refused
+    bint is_metered  # whether work outside the interpreter is charged; see _lua_meter.pxi
     long long steps_left
+    long long next_breath  # other threads get a turn when `steps_left` falls below this
+    long long reply_left  # steps left for converting the script's result
     const char* too_long  # what is raised when there are none left
     size_t too_long_size
     PyObject* state  # whose bounds they are

@@ -79,15 +79,19 @@ cdef int look_for(lua_State* lua, bint finds) noexcept:
     cdef const char* pattern = begin_search(lua, &search)
     cdef const char* at
     cdef const char* end
-    cdef size_t size
+    cdef const char* start
+    cdef size_t size, passed
     cdef Py_ssize_t first = <Py_ssize_t> luaL_optnumber(lua, 3, 1)
     if first < 0:
         first += search.end - search.text + 1
     at = search.text + min(max(first - 1, 0), search.end - search.text)
     if finds and (lua_toboolean(lua, 4) or strpbrk(pattern, b"^$*+?.([%-") == NULL):
         luaL_checklstring(lua, 2, &size)
+        start = at
         at = <const char*> memmem(at, search.end - at, pattern, size)
         end = at + size
+        passed = (search.end if at == NULL else at) - start
+        charge(bounds_of(lua), passed // COPIED_BYTES_PER_STEP)
         search.count = 0
     else:
         end = search_from(&search, &at, pattern)

@@ -47,6 +47,7 @@ cdef int push(State state, object value, int protocol) except -1:
         lua_pushcclosure(lua, call_function, 1)
     else:
         push_table(state, value, protocol)
+    charge(&state.bounds, passing_steps(lua, -1))
     return 0
 
 
@@ -161,6 +162,10 @@ cdef object read(lua_State* lua, int place, int depth):
     cdef size_t size
     cdef const char* data
     cdef double number
+    cdef Bounds* bounds = bounds_of(lua)
+    bounds.reply_left -= passing_steps(lua, place) * (4 if kind == LUA_TTABLE else 1)
+    if bounds.reply_left < 0:
+        raise CommandError("the script's result is too large to send")
     if kind == LUA_TSTRING:
         data = lua_tolstring(lua, place, &size)
         return word_text(data, size)
@@ -168,6 +173,8 @@ cdef object read(lua_State* lua, int place, int depth):
         number = lua_tonumber(lua, place)
         return <long long> number if -INT64_END <= number < INT64_END else -(2**63)
     if kind == LUA_TBOOLEAN:
+        if (<State> bounds.state).protocol == 3:
+            return Boolean(lua_toboolean(lua, place))
         return 1 if lua_toboolean(lua, place) else None
     if kind != LUA_TTABLE:
         return None
@@ -186,13 +193,25 @@ cdef object read_table(lua_State* lua, int depth):
     if has(lua, "err", 3, LUA_TSTRING):
         return ReplyError(take(lua, depth))
     if has(lua, "ok", 2, LUA_TSTRING):
-        return Status(take(lua, depth))
+        return Status(one_line(take(lua, depth)))
     if has(lua, "double", 6, LUA_TNUMBER):
         number = lua_tonumber(lua, -1)
         lua_settop(lua, -2)
         return number
+    if has(lua, "big_number", 10, LUA_TSTRING):
+        return BigNumber(one_line(take(lua, depth)))
+    if has(lua, "verbatim_string", 15, LUA_TTABLE):
+        kind = take(lua, depth) if has(lua, "format", 6, LUA_TSTRING) else None
+        text = take(lua, depth) if has(lua, "string", 6, LUA_TSTRING) else None
+        lua_settop(lua, -2)
+        if kind is not None and text is not None:
+            verbatim = Formatted(text)
+            verbatim.kind = kind.encode("utf-8", "surrogateescape")[:3].ljust(3)
+            return verbatim
     if has(lua, "map", 3, LUA_TTABLE):
         return take_map(lua, depth)
+    if has(lua, "set", 3, LUA_TTABLE):
+        return take_map(lua, depth).keys()  # a set that keeps its order
     items = []
     while True:
         lua_rawgeti(lua, -1, place)
@@ -201,6 +220,10 @@ cdef object read_table(lua_State* lua, int depth):
             return items
         items.append(take(lua, depth))
         place += 1
+
+
+cdef str one_line(str text):
+    return text.replace("\r", " ").replace("\n", " ")
 
 
 cdef bint has(lua_State* lua, const char* name, size_t size, int kind) noexcept:
@@ -227,8 +250,8 @@ cdef object take_map(lua_State* lua, int depth):
     while lua_next(lua, -2):
         value = take(lua, depth)
         name = read(lua, -1, depth)
-        if isinstance(name, (list, Map)):
-            raise CommandError("the script returned a map with a table for a key")
+        if name.__hash__ is None:
+            raise CommandError("the script returned a map or set with a table as a key")
         pairs[name] = value
     lua_settop(lua, -2)
     return pairs

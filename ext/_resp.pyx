@@ -18,7 +18,9 @@ from collections import deque
 from collections.abc import Mapping, Sequence, Set
 
 from pyraft_fast.errors import CommandError, ProtocolError, RaftException, ReplyError
-from pyraft_fast.protocol.replies import NIL_ARRAY, Digits, Map, Push, Status, Verbatim
+from pyraft_fast.protocol.replies import (
+    NIL_ARRAY, BigNumber, Boolean, Digits, Map, Push, Status, Verbatim,
+)
 
 cimport cython
 from cpython.buffer cimport (

@@ -169,11 +169,10 @@ cdef int put_float(Out* out, object number) except -1:
 
 
 cdef int put_verbatim(Out* out, object text) except -1:
-    data = utf8(text)
     if out.proto < 3:
-        return put_bulk(out, PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
-    put_head(out, 61, PyBytes_GET_SIZE(data) + 4)  # '='
-    put_raw(out, b"txt:", 4)
+        return put_wide_text(out, text)
+    cdef bytes data = text.kind + b":" + utf8(text)
+    put_head(out, 61, PyBytes_GET_SIZE(data))  # '='
     put_raw(out, PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
     return put_raw(out, b"\r\n", 2)
 
@@ -272,10 +271,14 @@ cdef int put_other(Out* out, object value, int depth) except -1:
             return put_verbatim(out, value)
         if isinstance(value, Digits) and out.proto >= 3:
             return put_line(out, 44, utf8(value))  # ','
+        if isinstance(value, BigNumber) and out.proto >= 3:
+            return put_line(out, 40, utf8(value))  # '('
         return put_wide_text(out, value)
     if isinstance(value, (bytes, bytearray, memoryview)):
         data = bytes(value)
         return put_bulk(out, PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
+    if isinstance(value, Boolean) and out.proto >= 3:
+        return put_line(out, 35, b"t" if value else b"f")  # '#'
     if isinstance(value, int):
         return put_int(out, value)
     if isinstance(value, float):

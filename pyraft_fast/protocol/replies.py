@@ -35,6 +35,23 @@ class Verbatim(str):
     """Text to be shown as it is (`=txt:`); a bulk string in RESP2."""
 
     __slots__ = ()
+    kind = b"txt"
+
+
+class Formatted(Verbatim):
+    """Verbatim text whose `kind` can be set to three other bytes, such as `mkd` for Markdown."""
+
+
+class BigNumber(str):
+    """The digits of an integer of any size: `(` in RESP3, a bulk string in RESP2."""
+
+    __slots__ = ()
+
+
+class Boolean(int):
+    """`#t` or `#f` in RESP3, 1 or 0 in RESP2. A plain True is sent as `+OK`."""
+
+    __slots__ = ()
 
 
 class Digits(str):

@@ -46,6 +46,16 @@ def check_in_script(users: Any, words: Words) -> None:
         raise refused(Denial(OPTION, 0, option))
 
 
+def may_call(user: User | None, words: Words) -> bool:
+    """Whether a user (None: unrestricted) may run a command. Raises ValueError if it is invalid."""
+    command = OURS.get(words[0].lower())
+    if command is None:
+        raise ValueError("Invalid command passed to redis.acl_check_cmd()")
+    if len(words) <= command.least:
+        raise ValueError("Wrong number of args for redis.acl_check_cmd()")
+    return user is None or user.denial(categories.ours(words), words) is None
+
+
 def _run(node: Any, words: Words, carrier: str) -> Any:
     name, carried = str(words[1]), words[CARRIED:]
     script = str(carried[0]).lower()

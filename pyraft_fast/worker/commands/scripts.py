@@ -16,12 +16,14 @@ from pyraft_fast.errors import CommandError, NoScript, NotBusy
 from pyraft_fast.limits import SCRIPTS_BYTES_MAX
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.worker import growth
-from pyraft_fast.worker.acl.acting import check_in_script
+from pyraft_fast.worker.acl.acting import check_in_script, may_call
 from pyraft_fast.worker.commands import publishing
 from pyraft_fast.worker.commands.data_commands import MODULES
 from pyraft_fast.worker.data.databases import run_apart, select
 from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.lua.engine import FLAGS, Engine, Journal
+from pyraft_fast.worker.lua.costs import COMMAND_STEPS_MAX, GROUP_STEPS, PRICES
+from pyraft_fast.worker.lua.engine import FLAGS, METERED_LEVEL, Engine, Journal
+from pyraft_fast.worker.lua.repeatable import ScriptScans, check_object, memory_usage
 from pyraft_fast.worker.marks import marks_of
 from pyraft_fast.worker.records import OURS, Command, Commands, level_of
 from pyraft_fast.worker.waiting import waits
@@ -71,16 +73,17 @@ class Caller(Journal):
     """What `redis.call` reaches."""
 
     def __init__(self, node: Any, may_write: bool) -> None:
-        super().__init__()
+        super().__init__(node.store.level)
         self._own = self._node = node  # from a SELECT on another one than the script's own
         self._store: Store = node.store
         self._may_write = may_write
         users: Any = self._store.databases.users
         self._users = None if users.acting is None else users  # one of them has sent the script
         self._is_heard: bool = self._store.changes.is_heard
+        self._scans: dict[int | str, ScriptScans] = {}  # by database
 
-    def call(self, words: list[str]) -> Any:
-        """Run a command. Raises RaftException."""
+    def _admit(self, words: list[str]) -> Row:
+        """Look up a command. Raises RaftException unless this script may run it."""
         row = ROWS.get(words[0]) or ROWS.get(words[0].lower())
         if row is None or row.level > self._store.level:
             if words[0].lower() in OURS:
@@ -92,20 +95,59 @@ class Caller(Journal):
             check_in_script(self._users, words)
         if row.writes and not self._may_write:
             raise CommandError("Write commands are not allowed from read-only scripts.")
-        if row.pages and self._may_write:
+        if row.pages and self._may_write and not self.is_metered:
             raise CommandError(
                 f"{row.name.upper()} gives other pages on other nodes: only EVAL_RO and EVALSHA_RO "
                 "may call it"
             )
+        if row.name == "object" and self._may_write and self.is_metered:
+            check_object(words)
+        return row
+
+    def call(self, words: list[str]) -> Any:
+        """Run a command and note its cost in `steps`. Raises RaftException."""
+        row = self._admit(words)
+        self.steps = row.steps
+        if row.price is None or not self.is_metered:
+            return self._run(row, words)
+        try:
+            reply = self._run(row, words)
+        except CommandError:
+            self._charge(row.price(self._node, words, None))
+            raise
+        self._charge(row.price(self._node, words, reply))
+        return reply
+
+    def _charge(self, steps: int) -> None:
+        self.steps += min(steps, COMMAND_STEPS_MAX)
+
+    def _scan(self, node: Any, words: Words) -> Any:
+        scans = self._scans.setdefault(self._store.number, ScriptScans(self._store))
+        reply = scans.run(ROWS[words[0].lower()].function, node, words)
+        self._charge(scans.steps)
+        return reply
+
+    def _run(self, row: Row, words: list[str]) -> Any:
         if row.selects:
             self._node = select(self._node, words[1])
             self._store = self._node.store
         function = row.function
+        if row.pages and self._may_write:
+            function = self._scan
         if self._is_heard:
             function = self._store.changes.telling(row.name, function)
         if self._node is not self._own and self._may_write:
             return run_apart(self._node, function, words)
         return function(self._node, words)
+
+    def may_call(self, words: list[str]) -> bool:
+        """See `Journal`."""
+        return may_call(None if self._users is None else self._users.acting, words)
+
+    def end(self) -> None:
+        """See `Journal`."""
+        super().end()
+        self._scans.clear()
 
     def draw(self) -> int:
         """See `Journal`. Reads draw from the node's dice, too: nothing depends on what they get."""
@@ -152,7 +194,9 @@ class Row:
         self.writes = "r" not in entry[1]
         self.least: int = entry[2] + 1
         self.most: int = entry[3] + 1 if entry[3] > 0 else SURE
-        self.level = level_of(name)
+        self.level = METERED_LEVEL if name == "memory" else level_of(name)
+        self.steps = GROUP_STEPS.get(DATA[name].group, 0) if name in DATA else 0
+        self.price = PRICES.get(name)
         self.pages = name in DATA and DATA[name].pages
         self.selects = name == "select"
 
@@ -163,6 +207,7 @@ _ENTRIES: Final[dict[str, list[Any]]] = {
     **{name: _at_once(DATA[name]) for name in ("xread", "xreadgroup")},
     "ping": [_do_ping, "r", 0, 1],
     "echo": [lambda node, words: words[1], "r", 1, 1],
+    "memory": [memory_usage, "r", 1, 0],
     "time": [_do_time, "r", 0, 0],
     "publish": [_publish(publishing.do_publish), "we", 2, 2],
     "spublish": [_publish(publishing.do_spublish), "we", 2, 2],
@@ -213,7 +258,19 @@ def run(
         raise CommandError("Number of keys can't be negative")
     keys = [str(words[at]) for at in range(3, 3 + count)]
     arguments = [str(words[at]) for at in range(3 + count, len(words))]
-    return ENGINE.run(sha, text, keys, arguments, Caller(node, may_write), function)
+    caller, name = Caller(node, may_write), function or sha
+    # A pipeline or transaction can put one endless script into a log entry thousands of times.
+    # Only the first runs. Read-only scripts take no part, since they may run on one node alone.
+    is_logged = may_write and caller.is_metered
+    scripts, index = node.store.scripts, node.store.databases.enter(0).version
+    if is_logged and scripts.is_runaway(name, index):
+        raise CommandError("the script was not run: it has just exceeded its step limit")
+    try:
+        return ENGINE.run(sha, text, keys, arguments, caller, function)
+    finally:
+        caller.end()
+        if is_logged and caller.is_runaway:
+            scripts.note_runaway(name, index)
 
 
 def _keep(node: Any, sha: str, script: str) -> None:
@@ -224,9 +281,7 @@ def _keep(node: Any, sha: str, script: str) -> None:
     if size > SCRIPTS_BYTES_MAX:
         raise CommandError(f"a script may have {SCRIPTS_BYTES_MAX} characters, this has {size}")
     scripts[sha] = script
-    total = sum(map(len, scripts.values()))
-    while total > SCRIPTS_BYTES_MAX:
-        total -= len(scripts.pop(next(iter(scripts))))
+    scripts.trim(SCRIPTS_BYTES_MAX)
 
 
 @COMMANDS.write(
@@ -241,7 +296,7 @@ def do_eval(node: Any, words: Words) -> Any:
     script = str(words[1])
     sha = sha_of(script)
     if sha not in node.store.scripts:
-        ENGINE.check(sha, _read_shebang(script)[0])
+        ENGINE.check(sha, _read_shebang(script)[0], node.store.level)
         _keep(node, sha, script)
     return _run(node, sha, script, words, may_write=True)
 
@@ -293,7 +348,7 @@ def do_script(node: Any, words: Words) -> Any:
     if name == "LOAD" and count == 3:
         script = str(words[2])
         sha = sha_of(script)
-        ENGINE.check(sha, _read_shebang(script)[0])
+        ENGINE.check(sha, _read_shebang(script)[0], node.store.level)
         _keep(node, sha, script)
         return sha
     if name == "EXISTS" and count >= 3:

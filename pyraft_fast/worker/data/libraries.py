@@ -30,6 +30,12 @@ class Libraries:
     def __init__(self) -> None:
         self.known: Final[dict[str, Library]] = {}
         self._functions: dict[str, tuple[Library, Function]] = {}
+        self.chars = 0  # of all their code
+
+    @property
+    def function_count(self) -> int:
+        """The number of functions in all libraries."""
+        return len(self._functions)
 
     def find(self, name: str) -> tuple[Library, Function] | None:
         """A function, and where it is."""
@@ -44,7 +50,7 @@ class Libraries:
             found = self.find(function.name)
             if found is not None and found[0] is not old:
                 raise CommandError(f"Function {function.name} already exists")
-        size = sum(len(one.code) for one in (*self.known.values(), library) if one is not old)
+        size = self.chars + len(library.code) - (0 if old is None else len(old.code))
         if size > LIBRARIES_BYTES_MAX:
             raise CommandError(
                 f"libraries may have {LIBRARIES_BYTES_MAX:,} characters together; these have "
@@ -53,18 +59,23 @@ class Libraries:
         if old is not None:
             self.remove(old.name)
         self.known[library.name] = library
+        self.chars = size
         for function in library.functions:
             self._functions[function.name.lower()] = library, function
 
     def remove(self, name: str) -> bool:
         """Forget a library; whether it was there."""
         library = self.known.pop(name, None)
-        for function in () if library is None else library.functions:
+        if library is None:
+            return False
+        self.chars -= len(library.code)
+        for function in library.functions:
             self._functions.pop(function.name.lower(), None)
-        return library is not None
+        return True
 
     def clear(self) -> None:
         """Forget all."""
+        self.chars = 0
         self.known.clear()
         self._functions.clear()
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import hashlib
 import threading
+from functools import partial
 from importlib import resources
 from typing import Any, Final
 
@@ -22,12 +23,17 @@ from pyraft_fast.limits import (
     SCRIPT_TEXT_BYTES_MAX,
 )
 from pyraft_fast.worker.lua import libraries
-from pyraft_fast.worker.lua.values import plain
+from pyraft_fast.worker.lua.values import packed, unpacked
+from pyraft_fast.worker.words import text as word_of
 
 REDIS_VERSION: Final = (7, 0, 0)  # whose scripts run here
 SHARED_BYTES_MAX: Final = SCRIPT_MEMORY_BYTES_MAX // 4
+METERED_LEVEL: Final = 3  # the agreement level from which scripts pay for the work they cause
 COMPILED_MAX: Final = 1024  # scripts that an interpreter keeps
 OUT_OF_MEMORY: Final = "not enough memory"  # what Lua itself says
+BAD_WORDS: Final = "Lua redis lib command arguments must be strings or integers"
+NO_WORDS: Final = "Please specify at least one argument for this redis lib call"
+ERROR_STEPS: Final = 200  # for a command that fails
 FLAGS: Final = frozenset(
     {"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}
 )
@@ -41,13 +47,26 @@ def _part(name: str) -> bytes:
     return resources.files(__package__).joinpath(f"{name}.lua").read_bytes()
 
 
+def _may_call(running: libraries.Random, *words: Any) -> Any:
+    """`redis.acl_check_cmd`. Raises ValueError."""
+    if not words:
+        raise ValueError(NO_WORDS)
+    if any(word is None or isinstance(word, bool) for word in words):
+        raise ValueError(BAD_WORDS)
+    texts = [word_of(word) if isinstance(word, bytes) else str(word) for word in words]
+    return running.journal.may_call(texts)
+
+
 class Interpreter:
     """One Lua state with the sandbox in it."""
 
-    def __init__(self, memory_bytes_max: int) -> None:
-        too_long = f"ERR the script was ended after {SCRIPT_STEPS_MAX} steps".encode()
-        self._state = State(memory_bytes_max, SCRIPT_STEPS_MAX, too_long)
-        self._random = libraries.Random()  # knows nothing of the state, which would never end
+    def __init__(self, memory_bytes_max: int, is_metered: bool = False) -> None:
+        self.is_metered = is_metered
+        self._too_long = f"ERR the script was ended after {SCRIPT_STEPS_MAX} steps"
+        too_long = self._too_long.encode()
+        self._state = State(memory_bytes_max, SCRIPT_STEPS_MAX, too_long, is_metered)
+        # Lua's callbacks must not refer to `self`: the cycle would keep the state's memory alive.
+        self._random = libraries.Random()
         self._compiled: set[str] = set()
         host = {
             b"sha1hex": lambda data: hashlib.sha1(data, usedforsecurity=False).hexdigest().encode(),
@@ -59,6 +78,8 @@ class Interpreter:
             b"struct": {name.encode(): one for name, one in libraries.STRUCT.items()},
             b"double_bytes": libraries.double_bytes,
             b"double_of": libraries.double_of,
+            b"may_call": libraries.answering(partial(_may_call, self._random)),
+            b"level3": _part("level3") if is_metered else None,
             b"json": _part("json"),
             b"msgpack": _part("msgpack"),
             b"text_bytes_max": SCRIPT_TEXT_BYTES_MAX,
@@ -114,19 +135,27 @@ class Interpreter:
             return reply
         if reply == OUT_OF_MEMORY:
             raise NoRoom
+        journal.is_runaway = reply == self._too_long
         raise ReplyError(reply)
 
 
 class Journal:
     """What a script was given by its node, for the case that it begins anew."""
 
-    def __init__(self) -> None:
+    def __init__(self, level: int) -> None:
+        self.is_metered = level >= METERED_LEVEL
+        self.is_runaway = False  # the script was stopped at the step limit
+        self.steps = 0  # the cost of the last command, which `call` adds to; see `costs`
         self._seed = -1
-        self._had: list[Any] = []
-        self._again: list[Any] = []  # the newest first
+        self._had: list[tuple[Any, int]] = []
+        self._again: list[tuple[Any, int]] = []  # the newest first
 
     def call(self, words: list[str]) -> Any:
         """Run a command and return what its handler does. Raises RaftException."""
+        raise NotImplementedError
+
+    def may_call(self, words: list[str]) -> bool:
+        """Whether the script's user may run a command. Raises ValueError for an unknown one."""
         raise NotImplementedError
 
     def draw(self) -> int:
@@ -137,6 +166,10 @@ class Journal:
         """The script asks for the same once more."""
         self._again = self._had[::-1]
 
+    def end(self) -> None:
+        """Release the replies. The interpreter holds on to the journal until the next script."""
+        self._had, self._again = [], []
+
     def seed(self) -> int:
         """48 random bits, the same ones whenever they are asked for."""
         if self._seed < 0:
@@ -146,17 +179,20 @@ class Journal:
     def next(self, words: list[str] | None, protocol: int) -> Any:
         """The reply to the script's next command: as it is on the wire."""
         if self._again:
-            return self._again.pop()
+            reply, self.steps = self._again.pop()
+            return unpacked(reply)
+        self.steps = 0
         try:
             if words is None:
-                raise CommandError("Lua redis lib command arguments must be strings or integers")
+                raise CommandError(BAD_WORDS)
             if not words:
-                raise CommandError("Please specify at least one argument for this redis lib call")
-            reply = plain(self.call(words), protocol)
+                raise CommandError(NO_WORDS)
+            reply = packed(self.call(words), protocol)
         except RaftException as error:
             reply = ReplyError(error.wire())
-        self._had.append(reply)
-        return reply
+            self.steps += ERROR_STEPS
+        self._had.append((reply, self.steps))
+        return unpacked(reply)
 
 
 def _too_large() -> CommandError:
@@ -170,16 +206,16 @@ class Engine:
     def __init__(self) -> None:
         self._own: Any = threading.local()
 
-    def _interpreter(self) -> Interpreter:
+    def _interpreter(self, is_metered: bool) -> Interpreter:
         shared: Interpreter | None = getattr(self._own, "shared", None)
-        if shared is None or shared.is_full:
-            shared = self._own.shared = Interpreter(SHARED_BYTES_MAX)
+        if shared is None or shared.is_full or shared.is_metered != is_metered:
+            shared = self._own.shared = Interpreter(SHARED_BYTES_MAX, is_metered)
         return shared
 
-    def check(self, sha: str, text: str) -> None:
+    def check(self, sha: str, text: str, level: int) -> None:
         """Raise CommandError for a text that is no script."""
         try:
-            return self._interpreter().check(sha, text)
+            return self._interpreter(level >= METERED_LEVEL).check(sha, text)
         except NoRoom:
             self._own.shared = None
         try:
@@ -202,12 +238,12 @@ class Engine:
         ReplyError, CommandError.
         """
         try:
-            return self._interpreter().run(sha, text, keys, arguments, journal, function)
+            return self._interpreter(journal.is_metered).run(sha, text, keys, arguments, journal, function)
         except NoRoom:
             self._own.shared = None
         journal.begin_anew()
         try:
-            own = Interpreter(SCRIPT_MEMORY_BYTES_MAX)
+            own = Interpreter(SCRIPT_MEMORY_BYTES_MAX, journal.is_metered)
             return own.run(sha, text, keys, arguments, journal, function)
         except NoRoom:
             raise _too_large() from None

@@ -5,7 +5,7 @@ local byte, char, find, floor, format, gsub, sub, concat =
   string.byte, string.char, string.find, math.floor, string.format, string.gsub, string.sub,
   table.concat
 local error, next, tonumber, tostring, type = error, next, tonumber, tostring, type
-local DEPTH_MAX = 1000
+local encode_depth_max, decode_depth_max, number_format = 1000, 1000, "%.14g"
 
 -- Encoding
 
@@ -42,7 +42,7 @@ local function put(value, out, depth)
     if value ~= value or value == 1 / 0 or value == -1 / 0 then
       refuse("number", "must not be NaN or Inf")
     end
-    out[#out + 1] = format("%.14g", value)
+    out[#out + 1] = format(number_format, value)
   elseif kind == "boolean" then
     out[#out + 1] = tostring(value)
   elseif value == nil or value == null then
@@ -51,7 +51,7 @@ local function put(value, out, depth)
     refuse(kind, "type not supported")
   else
     depth = depth + 1
-    if depth > DEPTH_MAX then
+    if depth > encode_depth_max then
       error("Cannot serialise, excessive depth (" .. depth .. ")", 0)
     end
     local highest = length(value)
@@ -69,7 +69,7 @@ local function put(value, out, depth)
         if not is_first then out[#out + 1] = "," end
         is_first = false
         if type(key) == "number" then
-          out[#out + 1] = '"' .. format("%.14g", key) .. '"'
+          out[#out + 1] = '"' .. format(number_format, key) .. '"'
         elseif type(key) == "string" then
           out[#out + 1] = quoted(key)
         else
@@ -171,7 +171,7 @@ local value_at
 local function table_at(text, at, depth, is_object)
   local found, count = {}, 0
   local closing = is_object and "}" or "]"
-  if depth > DEPTH_MAX then
+  if depth > decode_depth_max then
     error("Found too many nested data structures (" .. depth .. ") at character " .. at, 0)
   end
   at = skip(text, at + 1)
@@ -224,7 +224,89 @@ local function decode(...)
   return value
 end
 
--- Settings would be known to one node and not to another: they are accepted and change nothing.
+-- Settings. They swap in other functions, so that scripts without settings take no extra steps.
+
+local default_length, default_put, default_value_at = length, put, value_at
+local DEFAULTS = {
+  encode_sparse_array = { false, 2, 10 }, encode_max_depth = { 1000 }, decode_max_depth = { 1000 },
+  encode_number_precision = { 14 }, encode_keep_buffer = { true },
+  encode_invalid_numbers = { false }, decode_invalid_numbers = { true },
+}
+local SWITCH = { on = true, off = false, [true] = true, [false] = false }
+local chosen = {}
+
+local function setting(name) return unpack(chosen[name] or DEFAULTS[name]) end
+
+local function sparse_length(values)
+  local converts, ratio, safe = setting("encode_sparse_array")
+  local highest, count = 0, 0
+  for key in next, values do
+    if type(key) ~= "number" or key <= 0 or floor(key) ~= key then return nil end
+    highest, count = math.max(highest, key), count + 1
+  end
+  if ratio > 0 and highest > safe and highest > ratio * count then
+    if converts then return nil end
+    refuse("table", "excessively sparse array")
+  end
+  return highest > 0 and highest or nil
+end
+
+local function lenient_put(value, out, depth)
+  local text = value ~= value and "nan" or value == 1 / 0 and "inf" or value == -1 / 0 and "-inf"
+  if not text then return default_put(value, out, depth) end
+  out[#out + 1] = setting("encode_invalid_numbers") == "null" and "null" or text
+end
+
+local function strict_value_at(text, at, depth)
+  if find(text, "^%-?0[%dxX]", at) or find(text, "^%-[iInN]", at) then
+    error("Expected value but found invalid number at character " .. at, 0)
+  end
+  return default_value_at(text, at, depth)
+end
+
+local function apply()
+  encode_depth_max, decode_depth_max = setting("encode_max_depth"), setting("decode_max_depth")
+  number_format = "%." .. setting("encode_number_precision") .. "g"
+  length = chosen.encode_sparse_array and sparse_length or default_length
+  put = setting("encode_invalid_numbers") and lenient_put or default_put
+  value_at = setting("decode_invalid_numbers") and default_value_at or strict_value_at
+end
+
+local function checked(name, at, value)
+  local problem = "invalid option"
+  if type(DEFAULTS[name][at]) == "number" then
+    local least, most = at > 1 and 0 or 1, name == "encode_number_precision" and 14 or 2 ^ 31 - 1
+    value = tonumber(value)
+    if value and value >= least and value <= most then return floor(value) end
+    problem = "expected integer between " .. least .. " and " .. most
+  elseif SWITCH[value] ~= nil then
+    return SWITCH[value]
+  elseif value == "null" and name == "encode_invalid_numbers" then
+    return value
+  end
+  error("bad argument #" .. at .. " to '" .. name .. "' (" .. problem .. ")", 3)
+end
+
+local settings = {}
+for name in next, DEFAULTS do
+  settings[name] = function(...)
+    local values, given = { setting(name) }, { ... }
+    for at = 1, #values do
+      if given[at] ~= nil then values[at] = checked(name, at, given[at]) end
+    end
+    chosen[name] = values
+    apply()
+    return unpack(values)
+  end
+end
+
+local function reset()
+  if next(chosen) == nil then return end
+  chosen = {}
+  apply()
+end
+
+-- Below agreement level 3 settings are accepted and ignored; level3.lua installs the real ones.
 local function ignored() end
 
 return {
@@ -232,4 +314,4 @@ return {
   encode_sparse_array = ignored, encode_max_depth = ignored, decode_max_depth = ignored,
   encode_number_precision = ignored, encode_keep_buffer = ignored, encode_invalid_numbers = ignored,
   decode_invalid_numbers = ignored,
-}
+}, settings, reset

@@ -4,7 +4,7 @@
 -- A script must do the same on every node, so nothing here tells where or when it runs: no address
 -- of a table, no clock, no order that depends on either.
 
-local host, call, set_protocol, bounded, is_over, are_empty, bounded_unpack, search = ...
+local host, call, set_protocol, bounded, is_over, are_empty, bounded_unpack, search, meter = ...
 local getmetatable, next, rawget, rawset, select, setfenv, setmetatable, tostring, type =
   getmetatable, next, rawget, rawset, select, setfenv, setmetatable, tostring, type
 local error, loadstring, pcall, xpcall = error, loadstring, pcall, xpcall
@@ -301,7 +301,8 @@ local function part(name) return assert(loadstring(host[name], "=" .. name)) end
 local texts = search()
 texts.rep, texts.dump = bounded_rep, false
 
-local null = newproxy()
+local new_json = part("json")
+local json, json_settings, reset_json = new_json(newproxy())
 local base = {
   _VERSION = _VERSION, assert = assert, error = error, ipairs = ipairs, rawequal = rawequal,
   rawget = rawget, rawset = rawset, select = select, tonumber = tonumber, type = type,
@@ -316,14 +317,19 @@ local base = {
   os = shielded({ clock = function() return 0 end }),
   bit = shielded(all_wrapped(host.bit)),
   struct = shielded(all_wrapped(host.struct)),
-  cjson = shielded(part("json")(null)),
+  cjson = shielded(json),
   cmsgpack = shielded(part("msgpack")(host.double_bytes, host.double_of, check_keys)),
   redis = redis, server = redis,
 }
 getmetatable("").__index = base.string
 getmetatable("").__metatable = false
 
--- Running one
+local complete_globals = host.level3 and part("level3")({
+  base = base, passing = passing, is_over = is_over, meter = meter, shielded = shielded,
+  may_call = host.may_call, new_json = new_json, json_settings = json_settings,
+})
+
+-- Running a script
 
 setmetatable(base, { __index = no_global })
 local beneath = { __index = base }
@@ -375,6 +381,7 @@ local function environment_of(globals)
     end
     return made and setfenv(made, mine), trouble
   end
+  if complete_globals then complete_globals(globals) end
   return mine
 end
 
@@ -387,6 +394,7 @@ renew()
 
 local function finished(reply, ok)
   clean()
+  reset_json()
   if next(environment) ~= nil then renew() end
   if stopped then return false, stopped end
   return ok, reply

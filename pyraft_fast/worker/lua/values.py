@@ -8,11 +8,18 @@ from pyraft_fast._resp import ReplyParser, encode
 from pyraft_fast.protocol.replies import Status
 
 
-def plain(value: Any, protocol: int) -> Any:
-    """What a client of this version of RESP would make of what a handler returned."""
+def packed(value: Any, protocol: int) -> Any:
+    """A handler's result in a compact form that later commands cannot change."""
     kind = type(value)
     if kind is str or kind is int or kind is Status or value is None:
         return value
+    return encode(value, protocol)
+
+
+def unpacked(reply: Any) -> Any:
+    """A packed reply as a client would parse it."""
+    if type(reply) is not bytes:
+        return reply
     parser = ReplyParser()
-    parser.feed(encode(value, protocol))
+    parser.feed(reply)
     return parser.take()[0]

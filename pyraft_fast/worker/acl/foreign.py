@@ -1,0 +1,30 @@
+"""Commands and categories that Redis 7 and 8, Valkey and their modules have and we lack.
+
+Rules may name them, so that users can be copied from another server. Any other unknown name is
+still refused: accepting `-flushal` would leave FLUSHALL allowed without a warning.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+_NAMES: Final = """
+asking commandlog delex delifeq digest failover hexpire hexpireat hexpiretime hgetdel hgetex
+hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl migrate msetex pfdebug pfselftest psync
+replconf replicaof slaveof sync waitaof xackdel xdelex
+vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim
+client|capa client|import-source latency|graph script|debug script|show
+cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|count-failure-reports
+cluster|delslots cluster|delslotsrange cluster|failover cluster|flushslots cluster|forget
+cluster|meet cluster|myshardid cluster|replicas cluster|replicate cluster|reset cluster|saveconfig
+cluster|set-config-epoch cluster|setslot cluster|slaves cluster|slot-stats
+@bloom @cms @cuckoo @json @search @tdigest @timeseries @topk
+"""
+NAMES: Final = frozenset(_NAMES.split())
+MODULES: Final = frozenset({"bf", "cf", "cms", "ft", "json", "tdigest", "topk", "ts"})
+
+
+def is_foreign(name: str) -> bool:
+    """Whether a lower-case name in a rule belongs to one of those servers."""
+    module, _, command = name.partition(".")
+    return name in NAMES or (module in MODULES and command.isidentifier())

@@ -1,0 +1,120 @@
+"""What a command costs a script, in steps, beyond its arguments and its reply.
+
+The interpreter charges for every value that it passes (`ext/_lua_meter.pxi`). That covers LRANGE,
+but not SINTERCARD, which may read a million members and return one number. Such commands are
+priced here, after they have run. A step stands for 10 to 20 ns.
+
+Prices depend on replicated data only, so every node stops a script at the same command. Changing
+a price needs a new agreement level.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sized
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError
+from pyraft_fast.limits import SCRIPT_STEPS_MAX
+from pyraft_fast.worker.commands.strings import do_strlen, is_string
+from pyraft_fast.worker.data.scans import SMALL
+from pyraft_fast.worker.records import OURS
+from pyraft_fast.worker.words import Words, read_scan
+
+Price = Callable[[Any, Words, Any], int]  # of the node, the command, and its reply or None
+
+COMMAND_STEPS_MAX: Final = SCRIPT_STEPS_MAX // 3  # one estimate alone never ends a script
+BYTES_PER_UNIT: Final = 64  # a string counts as one element for every 64 bytes
+# The fixed part, for groups whose commands take much longer than a GET.
+GROUP_STEPS: Final = {"sorted-set": 30, "stream": 50, "bitmap": 80, "tree": 100, "geo": 500}
+
+
+def _sizes(node: Any, words: Words) -> list[int]:
+    """The number of elements in each of a command's keys."""
+    try:
+        keys = OURS[words[0].lower()].keys.of(words)
+    except CommandError:
+        return [0]
+    return [_size(node, key) for key in keys] or [0]
+
+
+def _size(node: Any, key: str) -> int:
+    value = node.store.find(key)
+    if value is not None and is_string(value):
+        return int(do_strlen(node, ["strlen", key])) // BYTES_PER_UNIT
+    return len(value) if isinstance(value, Sized) else 0
+
+
+def _all_elements(steps: int) -> Price:
+    return lambda node, words, reply: 100 + steps * sum(_sizes(node, words))
+
+
+def _each_argument(steps: int) -> Price:
+    return lambda node, words, reply: steps * (len(words) - 1)
+
+
+def _intersection(node: Any, words: Words, reply: Any) -> int:
+    sources = _sizes(node, words)[words[0].lower().endswith("store") :]
+    return 200 + 16 * len(sources) * min(sources, default=0)
+
+
+def _difference(node: Any, words: Words, reply: Any) -> int:
+    sources = _sizes(node, words)[words[0].lower().endswith("store") :]
+    return 200 + 16 * len(sources) * sum(sources[:1])
+
+
+def _search(node: Any, words: Words, reply: Any) -> int:
+    """A miss reads the whole list. A hit is cheaper, since queues find their jobs near an end."""
+    is_miss = reply in (None, -1, []) or (reply == 0 and words[0].lower() == "lrem")
+    return _size(node, words[1]) // (1 if is_miss else 8)
+
+
+def _stored(node: Any, words: Words, reply: Any) -> int:
+    return 32 * _size(node, words[1])
+
+
+def _string_copy(node: Any, words: Words, reply: Any) -> int:
+    return _size(node, words[1]) // 4
+
+
+def _area(node: Any, words: Words, reply: Any) -> int:
+    """We cannot tell how many places were in the area, so assume up to 1,000."""
+    return 5000 + 200 * min(sum(_sizes(node, words)), 1000)
+
+
+def _subsequence(node: Any, words: Words, reply: Any) -> int:
+    return 200 * (_size(node, words[1]) + 4) * (_size(node, words[2]) + 4)
+
+
+def _keyspace(node: Any, words: Words, reply: Any) -> int:
+    return 8 * len(node.store.data)
+
+
+def _page(node: Any, words: Words, reply: Any) -> int:
+    """A page of SCAN or its relatives, of which MATCH may have hidden most."""
+    is_keyspace = words[0].lower() == "scan"
+    size = len(node.store.data) if is_keyspace else _size(node, words[1])
+    if reply is not None and size > SMALL:
+        size = min(size, read_scan(words, 2 if is_keyspace else 3, is_keyspace)[1])
+    return 200 + 12 * size
+
+
+def _each(names: str, price: Price) -> dict[str, Price]:
+    return dict.fromkeys(names.split(), price)
+
+
+PRICES: Final = {
+    **_each("copy sunion sunionstore bitcount bitpos bitop", _all_elements(12)),
+    **_each("dump restore restore-asking sort sort_ro zunion zunionstore", _all_elements(40)),
+    **_each("sinter sintercard sinterstore zinter zintercard zinterstore", _intersection),
+    **_each("sdiff sdiffstore zdiff zdiffstore", _difference),
+    **_each("linsert lpos lrem", _search),
+    **_each("append bitfield setbit setrange", _string_copy),
+    **_each("georadius georadius_ro georadiusbymember georadiusbymember_ro", _area),
+    **_each("geosearch geosearchstore", _area),
+    **_each("pfadd incrbyfloat hincrbyfloat", _each_argument(150)),
+    **_each("pfcount pfmerge", _each_argument(10_000)),
+    **_each("scan hscan sscan zscan", _page),
+    "zrangestore": _stored,
+    "lcs": _subsequence,
+    "keys": _keyspace,
+}
