@@ -111,7 +111,7 @@ cdef class State:
         made = []
         status = luaL_loadbuffer(lua, PyBytes_AS_STRING(text), len(text), PyBytes_AS_STRING(name))
         if not status:
-            push(self, host, PLAIN)
+            push(lua, host, PLAIN)
             lua_pushcclosure(lua, call_command, 0)
             lua_pushcclosure(lua, set_protocol, 0)
             lua_pushcclosure(lua, call_bounded, 0)
@@ -151,7 +151,7 @@ cdef class Function:
         try:
             lua_rawgeti(lua, LUA_REGISTRYINDEX, self.place)
             for argument in arguments:
-                push(state, argument, PLAIN)
+                push(lua, argument, PLAIN)
             state.bounds.strict = True
             status = lua_pcall(lua, <int> len(arguments), 2, 0)
             state.bounds.strict = False
@@ -261,12 +261,12 @@ cdef int serve(lua_State* lua, bint is_function) noexcept:
     state.bounds.strict = False
     try:
         if is_function:
-            count = push_all(state, (<object> lua_touserdata(lua, LUA_FIRST_UPVALUE))(*given(lua)))
+            count = push_all(lua, (<object> lua_touserdata(lua, LUA_FIRST_UPVALUE))(*given(lua)))
         else:
             reply = state.journal.next(words_of(lua), state.protocol)
             if state.bounds.is_metered:
                 charge(&state.bounds, state.journal.steps)
-            push(state, reply, state.protocol)
+            push(lua, reply, state.protocol)
             lua_pushboolean(lua, PyExceptionInstance_Check(reply))
             count = 2
     except BaseException as error:  # it is raised again where the script was called

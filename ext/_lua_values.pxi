@@ -10,21 +10,20 @@ cdef double INT64_END = 2.0**63
 # Values for Lua
 
 
-cdef int push_all(State state, object values) except -1:
+cdef int push_all(lua_State* lua, object values) except -1:
     """What a function of Python answered: of a tuple each value, as far as Lua takes so many."""
     if type(values) is not tuple:
-        push(state, values, PLAIN)
+        push(lua, values, PLAIN)
         return 1
-    if not lua_checkstack(state.lua, <int> len(values)):
+    if not lua_checkstack(lua, <int> len(values)):
         values = (False, b"stack overflow (too many results)")
     for value in values:
-        push(state, value, PLAIN)
+        push(lua, value, PLAIN)
     return <int> len(values)
 
 
-cdef int push(State state, object value, int protocol) except -1:
+cdef int push(lua_State* lua, object value, int protocol) except -1:
     """Put a value on the stack; of replies, what scripts get for them."""
-    cdef lua_State* lua = state.lua
     kind = type(value)
     if kind is bytes:
         lua_pushlstring(lua, PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value))
@@ -42,12 +41,12 @@ cdef int push(State state, object value, int protocol) except -1:
     elif kind is float and protocol == PLAIN:
         lua_pushnumber(lua, value)
     elif callable(value):
-        state.functions.append(value)
+        (<State> bounds_of(lua).state).functions.append(value)
         lua_pushlightuserdata(lua, <void*> value)
         lua_pushcclosure(lua, call_function, 1)
     else:
-        push_table(state, value, protocol)
-    charge(&state.bounds, passing_steps(lua, -1))
+        push_table(lua, value, protocol)
+    charge(bounds_of(lua), passing_steps(lua, -1))
     return 0
 
 
@@ -62,8 +61,7 @@ cdef int push_text(lua_State* lua, str value) except -1:
     return 0
 
 
-cdef int push_table(State state, object value, int protocol) except -1:
-    cdef lua_State* lua = state.lua
+cdef int push_table(lua_State* lua, object value, int protocol) except -1:
     cdef int place = 0
     if not lua_checkstack(lua, 8):
         raise CommandError("the reply has too many lists in lists")
@@ -71,10 +69,10 @@ cdef int push_table(State state, object value, int protocol) except -1:
         lua_createtable(lua, <int> len(value), 0)
         for item in value:
             place += 1
-            push(state, item, protocol)
+            push(lua, item, protocol)
             lua_rawseti(lua, -2, place)
     elif protocol == PLAIN:
-        push_items(state, value.items(), protocol)
+        push_items(lua, value.items(), protocol)
     else:
         lua_createtable(lua, 0, 1)
         if isinstance(value, Status):
@@ -85,10 +83,10 @@ cdef int push_table(State state, object value, int protocol) except -1:
             push_text(lua, value.wire())
         elif isinstance(value, dict):
             lua_pushlstring(lua, "map", 3)
-            push_items(state, value.items(), protocol)
+            push_items(lua, value.items(), protocol)
         elif isinstance(value, (set, frozenset)):  # whose own order is another on each node
             lua_pushlstring(lua, "set", 3)
-            push_items(state, [(item, True) for item in sorted(value, key=repr)], protocol)
+            push_items(lua, [(item, True) for item in sorted(value, key=repr)], protocol)
         else:
             lua_pushlstring(lua, "double", 6)
             lua_pushnumber(lua, value)
@@ -96,15 +94,14 @@ cdef int push_table(State state, object value, int protocol) except -1:
     return 0
 
 
-cdef int push_items(State state, object items, int protocol) except -1:
-    cdef lua_State* lua = state.lua
+cdef int push_items(lua_State* lua, object items, int protocol) except -1:
     lua_createtable(lua, 0, <int> len(items))
     for name, value in items:
-        push(state, name, protocol)
+        push(lua, name, protocol)
         if lua_type(lua, -1) == LUA_TNIL:  # no table has such a name
             lua_settop(lua, -2)
             continue
-        push(state, value, protocol)
+        push(lua, value, protocol)
         lua_rawset(lua, -3)
     return 0
 

@@ -298,3 +298,55 @@ def test_users_are_bounded(node: FakeNode) -> None:
     long = "~" + "k" * USER_CHARS_MAX
     assert "at most 65,536 characters" in str(node.ask("acl", "setuser", "u", long))
     assert node.run("acl", "users") == ["default"]
+
+
+def test_rules_may_name_every_command_of_redis(their: Any, node: FakeNode) -> None:
+    for name in answer(their, "command", "list"):
+        assert node.run("acl", "setuser", "u", "reset", f"+{name}", f"-{name}") == "OK"
+    assert node.run("acl", "setuser", "u", "+@all", "-JSON.SET", "-@search", "-migrate") == "OK"
+    assert node.run("acl", "getuser", "u")["commands"] == "+@all -json.set -@search -migrate"
+    for typo in ("-flushal", "-@dangerus", "-config|sett", "-json.a b"):
+        assert "Unknown command" in str(node.ask("acl", "setuser", "u", typo))
+
+
+def test_the_size_of_all_users_follows_every_change(node: FakeNode, monkeypatch) -> None:
+    monkeypatch.setattr("pyraft_fast.worker.acl.users.USERS_CHARS_MAX", 2500)
+    long = "~" + "k" * 1000
+    for name in "abab":
+        assert node.ask("acl", "setuser", name, long) == "OK"
+    assert "at most" in str(node.ask("acl", "setuser", "c", long))
+    node.run("acl", "deluser", "a")
+    assert node.ask("acl", "setuser", "c", long) == "OK"
+    node.store.databases.clear()
+    node.store.databases.users.look()
+    assert node.ask("acl", "setuser", "d", long) == "OK"
+
+
+def test_command_info_has_the_flags_and_key_specs_of_redis(their: Any, node: FakeNode) -> None:
+    compared = {"write", "readonly", "denyoom", "admin", "pubsub", "blocking", "fast", "no_auth"}
+    compared |= {"movablekeys", "no_mandatory_keys"}
+    # Options decide how these use their keys, and our PFCOUNT writes no cache.
+    special = {"set", "bitfield", "sort", "sort_ro", "georadius", "georadiusbymember", "pfcount"}
+
+    def essence(entry: Any) -> Any:
+        is_plain = entry[0] not in special and not entry[9] and "pubsub" not in entry[2]
+        return entry[1], compared & set(entry[2]), [spec[-6:] for spec in entry[8] if is_plain]
+
+    theirs = {one[0]: essence(one) for one in answer(their, "command") if one[0] in OURS}
+    assert {one[0]: essence(one) for one in plain(node.run("command", "info", *theirs))} == theirs
+    assert node.run("command", "info", "memory|usage")[0][1:6] == [-3, ["readonly"], 2, 2, 1]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "set a 1", "set a 1 get", "mset a 1 b 2", "lmove a b left left", "rename a b", "del a b",
+        "sort a store b", "zunionstore a 2 b c", "eval x 1 a", "eval x 0", "memory usage a",
+        "xread streams a b 0 0", "georadius a 1 1 1 m store b", "bitfield a get u8 0", "ping x",
+        "nosuch a", "get a b", "get", "zunion 3 a",
+    ],
+)  # fmt: skip
+def test_keys_and_their_flags(line: str, their: Any, node: FakeNode) -> None:
+    for subcommand in ("getkeys", "getkeysandflags"):
+        words = ["command", subcommand, *line.split()]
+        assert plain(node.ask(*words)) == answer(their, *words)

@@ -67,7 +67,7 @@ def test_command_has_the_shape_redis_cli_reads(node: FakeNode) -> None:
         assert isinstance(row[2], list)
         assert type(row[3]) is int
     by_name = {row[0]: row for row in table}
-    assert by_name["get"][1:6] == [2, ["readonly"], 1, 1, 1]
+    assert by_name["get"][1:6] == [2, ["readonly", "fast"], 1, 1, 1]
     assert by_name["set"][1] == -3
     assert by_name["mset"][3:6] == [1, -1, 2]
     assert by_name["mine"][1] == 4
@@ -331,3 +331,28 @@ def test_object(node: FakeNode, line: str, encoding: str) -> None:
     assert run(node, "object encoding k") == encoding
     assert run(node, "object refcount k") == 1
     assert run(node, "object encoding none") is None
+
+
+@pytest.mark.parametrize("sign", [{"contact_ms": 6000}, {"contact_ms": -1}, {"up": False}])
+def test_a_dead_member_is_shown_as_gone(node: FakeNode, sign: dict[str, Any]) -> None:
+    node.facts["members"][1].update(sign)
+    info = node.run("info", "replication")
+    assert "connected_slaves:1\r\nslave0:ip=127.0.0.1,port=5030,state=online" in info
+    assert node.run("role")[2] == [["127.0.0.1", "5030", "5"]]
+    line = node.run("cluster", "nodes").splitlines()[1].split()
+    assert (line[2], line[7]) == ("slave,fail", "disconnected")
+    assert [one[1] for one in node.run("cluster", "slots")[0][2:]] == [5010, 5030]
+    shard = node.run("cluster", "shards")[0]
+    assert [one["health"] for one in shard["nodes"]] == ["online", "fail", "online"]
+
+
+def test_commands_that_tools_send_in_passing(node: FakeNode) -> None:
+    assert run(node, "module list") == []
+    assert "not supported" in run(node, "module load x.so")
+    assert run(node, "bgrewriteaof") == "Background append only file rewriting started"
+    assert node.calls == [("request_snapshot",)]
+    for docs in node.run("command", "docs").values():
+        assert list(docs)[:4] == ["summary", "since", "group", "complexity"]
+    node.run("script", "load", "return 1")
+    lines = node.run("info").split("\r\n")
+    assert {"# CPU", "number_of_cached_scripts:1", "used_memory_scripts:8"} <= set(lines)

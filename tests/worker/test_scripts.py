@@ -218,8 +218,9 @@ def wire(redis_client):
     made.socket.close()
 
 
-def test_scripts_answer_as_those_of_redis(node: FakeNode, wire: Wire) -> None:
-    node.store.level = 2  # streams came with it
+@pytest.mark.parametrize("level", [2, 3])
+def test_scripts_answer_as_those_of_redis(node: FakeNode, wire: Wire, level: int) -> None:
+    node.store.level = level
     differing = []
     for script in SCRIPTS:
         words = ["eval", script, "2", "k1", "k2", "v1", "v2"]
@@ -405,3 +406,68 @@ def test_an_interpreter_gives_its_memory_back_at_once() -> None:
         assert part() is None
     finally:
         gc.enable()
+
+
+LEVEL_3 = r"""
+return {true, false, {double=1.5}, {map={a=1}}, {set={x=true}}, {set={}}, {big_number='123'}}
+return {{verbatim_string={string='x', format='txt'}}, {verbatim_string={string='', format='md'}}}
+return {{verbatim_string={string='x'}}, {big_number=1}, {set=1}, {ok='a\nb'}, {err='A b\nc'}}
+redis.call('sadd', 's', 'x') return {redis.call('smembers', 's'), redis.call('sscan', 's', 0)}
+redis.call('hset', 'h', 'f', 1) return {redis.call('hgetall', 'h'), redis.call('hscan', 'h', 0)}
+redis.call('zadd', 'z', 1.5, 'a') return redis.call('zrange', 'z', 0, -1, 'withscores')
+return {type(redis.call('get', 'none')), redis.call('zscore', 'z', 'a'), redis.call('get', 'none')}
+return {redis.error_reply('MINE broke'), redis.error_reply('ERR x'), redis.error_reply('-MINE')}
+return {redis.error_reply(''), redis.error_reply('a b\r\n'), redis.error_reply(1)}
+return {redis.status_reply(), redis.acl_check_cmd('set', 'k', 1)}
+return redis.acl_check_cmd()
+return redis.acl_check_cmd('nonsense')
+return redis.acl_check_cmd('get', {})
+local f = coroutine.wrap(function(a) return coroutine.yield(a + 1) * 2 end) return {f(1), f(5)}
+return {coroutine.resume(coroutine.create(function() return redis.call('ping') end))}
+local c = coroutine.create(function() error('x', 0) end) return {coroutine.resume(c)}
+local c = coroutine.create(function() end) coroutine.resume(c) return {coroutine.resume(c)}
+local j = cjson.new() j.encode_number_precision(3) return {j.encode(1/3), cjson.encode(1/3)}
+local j = cjson.new() j.encode_sparse_array(true) return j.encode({[30]=1})
+local j = cjson.new() j.encode_invalid_numbers('null') return j.encode({1/0, j.null})
+local j = cjson.new() j.encode_invalid_numbers(true) return j.encode({-1/0})
+local j = cjson.new() j.decode_max_depth(1) return j.decode('[[1]]')
+local j = cjson.new() j.decode_invalid_numbers(false) return j.decode('0x10')
+return {cjson.encode_max_depth(), cjson.encode_sparse_array()}
+cjson.encode_number_precision(20)
+local t = {'1', 'return '} return load(function() return table.remove(t) end)()
+return {type(collectgarbage('count')), type(gcinfo()), collectgarbage()}
+return {xpcall(function() error('x', 0) end, function(raised) return raised .. 'y' end)}
+table.insert(nil, 1)
+string.format('%d', 'x')
+""".strip().splitlines()
+
+
+@pytest.mark.parametrize("client", [2, 3])
+@pytest.mark.parametrize("inside", [2, 3])
+def test_values_convert_as_in_redis(node: FakeNode, wire: Wire, client: int, inside: int) -> None:
+    node.store.level = 3
+    wire.ask("hello", str(client))
+    mine, theirs = {}, {}
+    for script in LEVEL_3:
+        words = ["eval", f"redis.setresp({inside}) {script}", "0"]
+        mine[script] = PLACE.sub(b"", encode(node.ask(*words), client))
+        theirs[script] = PLACE.sub(b"", wire.ask(*words))
+    assert mine == theirs
+
+
+def test_json_settings_end_with_the_script(node: FakeNode) -> None:
+    node.store.level = 3
+    script = "return cjson.encode(1.125)"
+    assert node.run("eval", f"cjson.encode_number_precision(2) {script}", "0") == "1.1"
+    assert node.run("eval", script, "0") == "1.125"
+
+
+def test_a_script_can_ask_what_its_user_may_do(node: FakeNode) -> None:
+    node.store.level = 3
+    node.run("acl", "setuser", "u", "+eval", "+get", "~a*")
+    ask = ["raft.as", "u", "eval", "return redis.acl_check_cmd(unpack(ARGV))", "0"]
+    assert [node.run(*ask, *line.split()) for line in ("get a", "get b", "del a")] == [
+        1,
+        None,
+        None,
+    ]

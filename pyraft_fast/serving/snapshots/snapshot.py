@@ -76,6 +76,7 @@ class SnapshotWriter:
         self.failures = 0
         self.last_error = ""
         self.last_seconds = 0.0
+        self.forks = self.last_fork_us = 0
         self.last_bytes = 0  # of the newest file
         self._began = 0.0
 
@@ -101,6 +102,7 @@ class SnapshotWriter:
         except OSError as error:
             self._finish(f"cannot make a pipe: {error.strerror}")
             return
+        before_ns = time.perf_counter_ns()
         try:
             pid = fork()
         except OSError as error:
@@ -110,6 +112,8 @@ class SnapshotWriter:
             return
         if pid == 0:
             write_and_exit(writer, path, meta, items)
+        self.forks += 1
+        self.last_fork_us = (time.perf_counter_ns() - before_ns) // 1000
         os.close(writer)
         self._pid, self._pipe, self._meta, self._path = pid, reader, meta, path
         self._result = b""

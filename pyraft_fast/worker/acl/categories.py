@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import cache
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.worker.marks import marks_of
@@ -26,6 +26,7 @@ from pyraft_fast.worker.table import Row, Table
 from pyraft_fast.worker.waiting import waits
 from pyraft_fast.worker.words import Words, option
 
+T = TypeVar("T")
 CATEGORIES: Final = (
     "keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap",
     "hyperloglog", "geo", "stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous",
@@ -35,8 +36,9 @@ CUSTOM_MAX: Final = 8192  # of a program's commands whose facts are kept
 CUSTOM: Final = "custom"  # of a program's handlers; those of a machine have its name
 
 
-def _each(names: str, said: str) -> dict[str, str]:
-    return dict.fromkeys(names.split(), said)
+def each(names: str, value: T) -> dict[str, T]:
+    """Map each of the space-separated names to `value`."""
+    return dict.fromkeys(names.split(), value)
 
 
 _GROUPS: Final = {
@@ -44,7 +46,7 @@ _GROUPS: Final = {
     "tree": "keyspace",
 }  # fmt: skip
 _FAST: Final = frozenset(
-    _each(
+    each(
         "append auth bitfield_ro bzpopmax bzpopmin dbsize decr decrby discard echo exists expire "
         "expireat expiretime get getbit getdel getex getset hdel hello hexists hget hincrby "
         "hincrbyfloat hlen hmget hmset hset hsetnx hstrlen incr incrby incrbyfloat lastsave llen "
@@ -60,13 +62,13 @@ _FAST: Final = frozenset(
 _ADMIN: Final = "admin dangerous"
 # Where group and kind say too much or too little: all but `fast`, `slow` and `blocking`.
 _OTHERS: Final = {
-    **_each("add_node bgsave checkpoint debug del_node getlog lastsave monitor", _ADMIN),
-    **_each("raft raft.as raft.as_ro raft.backup raft.shutdown role save sentinel", _ADMIN),
-    "shutdown": _ADMIN,
-    **_each("command raft.clock raft.end raft.once readonly readwrite wait", "connection"),
-    **_each("acl client cluster config function memory object pubsub script time", ""),
-    **_each("xgroup xinfo", ""),
-    **_each("flushall flushdb restore restore-asking swapdb", "keyspace write dangerous"),
+    **each("add_node bgsave checkpoint debug del_node getlog lastsave monitor", _ADMIN),
+    **each("raft raft.as raft.as_ro raft.backup raft.shutdown role save sentinel", _ADMIN),
+    **each("bgrewriteaof raft.upgrade shutdown", _ADMIN),
+    **each("command raft.clock raft.end raft.once readonly readwrite wait", "connection"),
+    **each("acl client cluster config function memory object pubsub script time", ""),
+    **each("module xgroup xinfo", ""),
+    **each("flushall flushdb restore restore-asking swapdb", "keyspace write dangerous"),
     "dbsize": "keyspace read",
     "getdump": "read admin dangerous",
     "info": "dangerous",
@@ -78,34 +80,35 @@ _OTHERS: Final = {
 # Commands with subcommands, each of which has categories of its own.
 _SUBCOMMANDS: Final = {
     "acl": {
-        **_each("cat genpass help whoami", ""),
-        **_each("deluser dryrun getuser list load log save setuser users", _ADMIN),
+        **each("cat genpass help whoami", ""),
+        **each("deluser dryrun getuser list load log save setuser users", _ADMIN),
     },
     "client": {
-        **_each("caching consistency getname getredir help id info reply", "connection"),
-        **_each("setinfo setname tracking trackinginfo", "connection"),
-        **_each("kill list no-evict no-touch pause unblock unpause", f"connection {_ADMIN}"),
+        **each("caching consistency getname getredir help id info reply", "connection"),
+        **each("setinfo setname tracking trackinginfo", "connection"),
+        **each("kill list no-evict no-touch pause unblock unpause", f"connection {_ADMIN}"),
     },
-    "cluster": _each(
+    "cluster": each(
         "countkeysinslot getkeysinslot help info keyslot links myid nodes shards slots", ""
     ),
-    "command": _each("count docs getkeys help info list", "connection"),
-    "config": {"help": "", **_each("get resetstat rewrite set", _ADMIN)},
+    "command": each("count docs getkeys getkeysandflags help info list", "connection"),
+    "config": {"help": "", **each("get resetstat rewrite set", _ADMIN)},
     "function": {
-        **_each("dump help kill list stats", "scripting"),
-        **_each("delete flush load restore", "scripting write"),
+        **each("dump help kill list stats", "scripting"),
+        **each("delete flush load restore", "scripting write"),
     },
-    "latency": {"help": "", **_each("doctor histogram history latest reset", _ADMIN)},
-    "memory": {"help": "", "usage": "read"},
-    "object": {"help": "keyspace", **_each("encoding freq idletime refcount", "keyspace read")},
-    "pubsub": {"help": "", **_each("channels numpat numsub shardchannels shardnumsub", "pubsub")},
-    "script": _each("exists flush help kill load", "scripting"),
-    "slowlog": {"help": "", **_each("get len reset", _ADMIN)},
+    "latency": {"help": "", **each("doctor histogram history latest reset", _ADMIN)},
+    "memory": {"usage": "read", **each("doctor help malloc-stats purge stats", "")},
+    "module": {"help": "", **each("list load loadex unload", _ADMIN)},
+    "object": {"help": "keyspace", **each("encoding freq idletime refcount", "keyspace read")},
+    "pubsub": {"help": "", **each("channels numpat numsub shardchannels shardnumsub", "pubsub")},
+    "script": each("exists flush help kill load", "scripting"),
+    "slowlog": {"help": "", **each("get len reset", _ADMIN)},
     "xgroup": {
         "help": "stream",
-        **_each("create createconsumer delconsumer destroy setid", "stream write"),
+        **each("create createconsumer delconsumer destroy setid", "stream write"),
     },
-    "xinfo": {"help": "stream", **_each("consumers groups stream", "stream read")},
+    "xinfo": {"help": "stream", **each("consumers groups stream", "stream read")},
 }
 _WITH_KEYS: Final = frozenset({"memory", "object", "xgroup", "xinfo"})  # behind the subcommand
 _SUBKEY: Final = Keys(2, 2, 1)
@@ -228,7 +231,8 @@ def facts_of(name: str, command: Command, custom: str = "", machine: str = "") -
     whole = Facts(name, "", frozenset(said), keys, access, machine, has_any_key)
     found = {"": whole}
     for sub, categories in _SUBCOMMANDS.get(name, {}).items():
-        keys = _SUBKEY if name in _WITH_KEYS and sub != "help" else NO_KEYS
+        uses_data = READ in categories or WRITE in categories
+        keys = _SUBKEY if name in _WITH_KEYS and uses_data else NO_KEYS
         found[sub] = Facts(
             f"{name}|{sub}", name, frozenset([*categories.split(), "slow"]), keys,
             (CHANGES,) if name == "xgroup" else access,

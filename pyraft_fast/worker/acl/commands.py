@@ -14,7 +14,8 @@ from typing import Any, Final
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Map, Status
-from pyraft_fast.worker.acl.categories import Catalogue
+from pyraft_fast.worker.acl.categories import CATEGORIES, Catalogue
+from pyraft_fast.worker.acl.foreign import is_foreign
 from pyraft_fast.worker.acl.refusals import tried
 from pyraft_fast.worker.acl.user import (
     NO_FIRST_WORD,
@@ -97,11 +98,12 @@ def merged(rules: list[str]) -> list[str]:
 
 def knowing(catalogue: Catalogue) -> Knows:
     """What says whether a rule names commands of this node."""
-    categories = frozenset(catalogue.categories())
 
     def knows(sign: str, name: str) -> str:
+        if is_foreign(name):
+            return ""
         if name[:1] == "@":
-            return "" if name[1:] in categories else UNKNOWN
+            return "" if name[1:] in CATEGORIES or name[1:] in catalogue.categories() else UNKNOWN
         command, bar, sub = name.rpartition("|")
         if not bar:
             return "" if catalogue.look_up(name) else UNKNOWN

@@ -41,13 +41,14 @@ class Users:
     """Those of one node. Loop thread only, but for `check` and `may_do_all`."""
 
     __slots__ = (
-        "_databases", "_read", "acting", "catch_up", "denials", "known", "on_change", "on_denied",
-        "own_hash", "propose",
+        "_chars", "_databases", "_read", "acting", "catch_up", "denials", "known", "on_change",
+        "on_denied", "own_hash", "propose",
     )  # fmt: skip
 
     def __init__(self, databases: Databases) -> None:
         self._databases = databases
         self._read: dict[str, tuple[str, User]] = {}  # the newest users that were made of texts
+        self._chars: int | None = None  # of all names and rules; None until they are counted
         self.own_hash = ""  # of the password in this node's settings
         # As clients meet them: they stay while the data of a snapshot come in.
         self.known: dict[str, User] = {DEFAULT: User(DEFAULT, FREE)}
@@ -87,18 +88,27 @@ class Users:
             user.change(rule, knows_all)
         user.check_size()
         text = user.encode()
-        sizes = {key: len(key) + len(value) for key, value in self._store.data.pairs()}
-        sizes[name] = len(name) + len(text)
-        if len(sizes) > USERS_MAX or sum(sizes.values()) > USERS_CHARS_MAX:
+        data = self._store.data
+        if self._chars is None:
+            self._chars = sum(map(self._chars_of, data))
+        chars = self._chars - self._chars_of(name) + len(name) + len(text)
+        if len(data) + (name not in data) > USERS_MAX or chars > USERS_CHARS_MAX:
             raise CommandError(
                 f"there are at most {USERS_MAX:,} users with {USERS_CHARS_MAX:,} characters"
             )
         self._databases.change(STORE, SET, lambda store: store.put(name, text))
+        self._chars = chars
         self._look_at(name)
+
+    def _chars_of(self, name: str) -> int:
+        text = self._store.data.look(name)
+        return 0 if text is None else len(name) + len(text)
 
     def delete(self, names: list[str]) -> int:
         """Forget users; returns how many there were."""
         found = [name for name in dict.fromkeys(names) if name in self._store.data]
+        if self._chars is not None:
+            self._chars -= sum(map(self._chars_of, found))
 
         def forget(store: Store) -> None:
             for name in found:
@@ -128,6 +138,7 @@ class Users:
 
     def look(self) -> None:
         """The data came from elsewhere."""
+        self._chars = None
         names = [DEFAULT, *dict.keys(self._store.data)]
         self.known = {name: user for name in names if (user := self._shown(name)) is not None}
         self.on_change("")

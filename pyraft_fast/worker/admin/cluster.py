@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Map, Status, Verbatim
-from pyraft_fast.worker.admin.info import Facts, is_removed, split_addr
+from pyraft_fast.worker.admin.info import Facts, is_down, is_removed, split_addr
 from pyraft_fast.worker.records import Commands
 from pyraft_fast.worker.words import Words, arity_error, integer, option, raw, subcommand_error
 
@@ -38,6 +38,16 @@ def node_id(nid: str) -> str:
     return hashlib.sha1(raw(str(nid)), usedforsecurity=False).hexdigest()
 
 
+def check_probe(library: str, words: Words) -> None:
+    """Refuse the CLUSTER NODES that StackExchange.Redis sends on connecting, as plain Redis does.
+
+    Call this for users who may not run CONFIG GET. Unless that client can read `databases`, any
+    reply makes it assume a Redis Cluster, and it then rejects SELECT and most multi-key commands.
+    """
+    if library.startswith("SE.Redis") and [*map(option, words)] == ["CLUSTER", "NODES"]:
+        raise CommandError("This instance has cluster support disabled")
+
+
 def _members(facts: Facts) -> list[dict[str, Any]]:
     """The members, the one to show as master first: the leader, or this node without one."""
     members = list(facts.get("members", []))
@@ -47,9 +57,19 @@ def _members(facts: Facts) -> list[dict[str, Any]]:
     return sorted(members, key=lambda member: (member["nid"] != first, member["nid"]))
 
 
+def _health(facts: Facts, member: dict[str, Any]) -> str:
+    if is_down(facts, member):
+        return "fail"
+    is_me = member["nid"] == facts.get("nid")
+    is_loading = facts.get("loading") if is_me else member.get("state") == "snapshot"
+    return "loading" if is_loading else "online"
+
+
 def _slots(node: Any, words: Words) -> list[Any]:
+    facts = node.info_facts()
+    master, *replicas = _members(facts)
     nodes = []
-    for member in _members(node.info_facts()):
+    for member in (master, *(one for one in replicas if _health(facts, one) == "online")):
         host, port = split_addr(member["addr"])
         nodes.append([host, port, node_id(member["nid"]), []])
     return [[0, SLOTS - 1, *nodes]]
@@ -69,7 +89,7 @@ def _shards(node: Any, words: Words) -> list[Any]:
                     "endpoint": host,
                     "role": "replica" if at else "master",
                     "replication-offset": int(member.get("match", facts.get("index", 0)) or 0),
-                    "health": "online",
+                    "health": _health(facts, member),
                 }
             )
         )
@@ -86,9 +106,12 @@ def _nodes(node: Any, words: Words) -> Verbatim:
         flags = "slave" if at else "master"
         if member["nid"] == facts.get("nid"):
             flags = f"myself,{flags}"
+        link = "connected"
+        if is_down(facts, member):
+            flags, link = f"{flags},fail", "disconnected"
         own, parent = node_id(member["nid"]), master if at else "-"
         line = f"{own} {host}:{port}@{port + _PEER_PORT_STEP} {flags} {parent} 0 0 "
-        lines.append(f"{line}{facts.get('term', 0)} connected" + ("" if at else " 0-16383"))
+        lines.append(f"{line}{facts.get('term', 0)} {link}" + ("" if at else " 0-16383"))
     if is_removed(facts):
         host, port = split_addr(facts.get("addr", ""))
         line = f"{node_id(facts['nid'])} {host}:{port}@{port + _PEER_PORT_STEP}"

@@ -10,7 +10,10 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Map, Status
-from pyraft_fast.worker.acl.categories import Catalogue
+from pyraft_fast.worker.acl.categories import Catalogue, Facts
+from pyraft_fast.worker.admin.complexity import complexity_of
+from pyraft_fast.worker.admin.key_specs import BY_OPTION, key_specs, keys_and_flags
+from pyraft_fast.worker.commands import scripts
 from pyraft_fast.worker.marks import marks_of
 from pyraft_fast.worker.records import (
     CONNECTION,
@@ -18,11 +21,11 @@ from pyraft_fast.worker.records import (
     OURS,
     Command,
     Commands,
+    Keys,
     pieces,
     record_of,
 )
 from pyraft_fast.worker.table import Row
-from pyraft_fast.worker.waiting import waits
 from pyraft_fast.worker.words import Words, arity_error, glob, option, subcommand_error
 
 COMMANDS: Final = Commands("server")
@@ -35,31 +38,45 @@ def all_rows(node: Any) -> list[Row]:
     return [rows[name] for name in sorted(rows)]
 
 
-def _flags(row: Row, record: Command) -> list[Status]:
-    flags = ["write"] if row.logged else ["readonly"]
-    if row.local:
-        flags = ["admin", "loading", "stale"]
-    if row.logged and marks_of(row.function).grows is True:
-        flags.append("denyoom")
-    if waits(row.function):
-        flags.append("blocking")
-    if record.keys.count_at or record.keys.behind:
-        flags.append("movablekeys")  # clients that look for keys ask COMMAND GETKEYS
-    return [Status(flag) for flag in flags]
-
-
-def _categories(catalogue: Catalogue, name: str) -> list[Status]:
-    found = catalogue.find([name])
-    return [] if found is None else [Status(f"@{one}") for one in sorted(found.categories)]
+def _flags(row: Row, record: Command, facts: Facts) -> list[Status]:
+    categories = facts.categories
+    is_script = "scripting" in categories and bool(facts.keys.count_at)
+    flags = {
+        "write": "write" in categories,
+        "readonly": "read" in categories or (is_script and not row.logged),
+        "denyoom": "write" in categories and marks_of(row.function).grows is True,
+        "admin": "admin" in categories and "fast" not in categories,  # not ROLE or LASTSAVE
+        "pubsub": "pubsub" in categories,
+        "noscript": row.name not in scripts.ROWS,
+        "blocking": "blocking" in categories,
+        "loading": row.local,
+        "stale": row.local,
+        "fast": "fast" in categories,
+        "no_auth": record.before_auth,
+        "no_mandatory_keys": is_script,
+        # Clients ask COMMAND GETKEYS for the keys of these.
+        "movablekeys": facts.keys.count_at or facts.keys.behind or record.name in BY_OPTION,
+    }
+    return [Status(flag) for flag, is_set in flags.items() if is_set]
 
 
 def describe(row: Row, catalogue: Catalogue) -> list[Any]:
-    """One command as COMMAND and COMMAND INFO show it."""
-    record = record_of(row)
-    return [
-        row.name, row.arity, _flags(row, record), *record.keys[:3],
-        _categories(catalogue, row.name), [], [], [],
-    ]  # fmt: skip
+    """Describe a command and its subcommands for COMMAND INFO."""
+    record, found = record_of(row), catalogue.look_up(row.name) or {}
+
+    def entry(facts: Facts, arity: int, keys: Keys, subcommands: list[Any]) -> list[Any]:
+        categories = [Status(f"@{one}") for one in sorted(facts.categories)]
+        flags = _flags(row, record, facts)
+        return [facts.name, arity, flags, *keys[:3], categories, [], key_specs(facts), subcommands]
+
+    # Subcommands count their own arguments, so their arity here is only a lower bound.
+    subcommands = [
+        entry(one, -3 if one.keys.first else -2, one.keys, [])
+        for one in found.values()
+        if one.parent
+    ]
+    is_bare = record is OURS.get(record.name) and record.most == 0
+    return entry(found[""], 1 if is_bare else row.arity, record.keys, subcommands)
 
 
 def _argument(word: str) -> dict[str, Any] | None:
@@ -96,11 +113,12 @@ def _token(word: str) -> dict[str, Any]:
     return {"name": word.lower(), "type": "pure-token", "token": word}
 
 
-def document(row: Row) -> Map:
+def document(row: Row, catalogue: Catalogue) -> Map:
     """One command's value in COMMAND DOCS."""
     record = record_of(row)
     fields: dict[str, Any] = {
-        "summary": record.summary, "since": record.since, "group": record.group
+        "summary": record.summary, "since": record.since, "group": record.group,
+        "complexity": complexity_of(record, catalogue.look_up(row.name) or {}),
     }  # fmt: skip
     arguments: list[Map] = []
     for word in pieces(record.syntax):
@@ -120,15 +138,22 @@ def _chosen(node: Any, names: Words) -> list[Row | None]:
 
 
 def _info(node: Any, words: Words) -> list[Any]:
-    rows = _chosen(node, words[2:]) if len(words) > 2 else all_rows(node)
+    rows = {row.name: row for row in all_rows(node)}
+    names = [str(word).lower() for word in words[2:]] or list(rows)
     catalogue = Catalogue(node.worker.table)
-    described = {row.name: describe(row, catalogue) for row in set(rows) if row is not None}
-    return [None if row is None else described[row.name] for row in rows]
+    described = {}
+    for name in {name.partition("|")[0] for name in names}.union(names) & rows.keys():
+        entry = describe(rows[name], catalogue)
+        described.update({one[0]: one for one in (entry, *entry[-1])})
+    return [described.get(name) for name in names]
 
 
 def _docs(node: Any, words: Words) -> Map:
     rows = _chosen(node, words[2:]) if len(words) > 2 else all_rows(node)
-    return Map({row.name: document(row) for row in dict.fromkeys(rows) if row is not None})
+    catalogue = Catalogue(node.worker.table)
+    return Map(
+        {row.name: document(row, catalogue) for row in dict.fromkeys(rows) if row is not None}
+    )
 
 
 def _list(node: Any, words: Words) -> list[str]:
@@ -149,19 +174,23 @@ def _list(node: Any, words: Words) -> list[str]:
     raise CommandError("syntax error")
 
 
-def _getkeys(node: Any, words: Words) -> list[Any]:
+def _getkeysandflags(node: Any, words: Words) -> list[Any]:
     if len(words) < 4:
-        raise arity_error("command|getkeys")
-    row = _chosen(node, words[2:3])[0]
-    if row is None:
+        raise arity_error(f"command|{words[1].lower()}")
+    catalogue, command = Catalogue(node.worker.table), words[2:]
+    facts = catalogue.find(command)
+    if facts is None:
         raise CommandError("Invalid command specified")
-    command = words[2:]
-    if not row.fits(len(command) - 1):
+    if not catalogue.fits(command):
         raise CommandError("Invalid number of arguments specified for command")
-    keys = record_of(row).keys
-    if keys == NO_KEYS:
+    if facts.keys == NO_KEYS:
         raise CommandError("The command has no key arguments")
-    return keys.of(command)
+    facts.keys.of(command)  # raises for a wrong `numkeys`
+    return keys_and_flags(facts._replace(machine=""), command)
+
+
+def _getkeys(node: Any, words: Words) -> list[Any]:
+    return [key for key, _ in _getkeysandflags(node, words)]
 
 
 @COMMANDS.local("COMMAND [subcommand] [argument ...]", "2.8.13", "Describes the commands.")
@@ -186,4 +215,5 @@ _SUBCOMMANDS: Final[dict[str, Any]] = {
     "DOCS": _docs,
     "LIST": _list,
     "GETKEYS": _getkeys,
+    "GETKEYSANDFLAGS": _getkeysandflags,
 }

@@ -41,10 +41,11 @@ import time
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from pyraft_fast.protocol.replies import Verbatim
+from pyraft_fast.errors import CommandError
+from pyraft_fast.protocol.replies import Status, Verbatim
 from pyraft_fast.worker.notifications.channels import NAMED, PATTERN, SHARDED
 from pyraft_fast.worker.records import Commands
-from pyraft_fast.worker.words import Words, alone
+from pyraft_fast.worker.words import Words, alone, arity_error, subcommand_error
 
 COMMANDS: Final = Commands("server")
 
@@ -81,6 +82,7 @@ _RAFT_LINES: Final = {
 }
 REDIS_VERSION: Final = "7.0.15"  # whose commands, errors and reply shapes ours are held against
 SYSTEM_BYTES: Final = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+DOWN_MS: Final = 5000  # of silence; nodes hear from each other every second
 Facts = Mapping[str, Any]
 
 
@@ -93,11 +95,15 @@ def do_info(node: Any, words: Words) -> Verbatim:
         wanted |= SECTIONS.keys() - ON_DEMAND
     facts = node.info_facts()
     parts = [
-        f"# {name.capitalize()}\r\n" + "".join(f"{k}:{v}\r\n" for k, v in build(node, facts))
+        f"# {_title(name)}\r\n" + "".join(f"{k}:{v}\r\n" for k, v in build(node, facts))
         for name, build in SECTIONS.items()
         if name in wanted
     ]
     return Verbatim("\r\n".join(parts))
+
+
+def _title(section: str) -> str:
+    return "CPU" if section == "cpu" else section.capitalize()
 
 
 def split_addr(addr: str) -> tuple[str, int]:
@@ -114,6 +120,19 @@ def is_leader(facts: Facts) -> bool:
 def is_removed(facts: Facts) -> bool:
     """Whether the node is out of the cluster for good."""
     return facts.get("role") == "removed"
+
+
+def is_down(facts: Facts, member: Mapping[str, Any]) -> bool:
+    """Whether this node has lost its link to a member, or has not heard from it for too long."""
+    if member["nid"] == facts.get("nid"):
+        return False
+    return not member.get("up", True) or not 0 <= int(member.get("contact_ms", 0)) <= DOWN_MS
+
+
+def _connected(facts: Facts) -> list[dict[str, Any]]:
+    """The other members that are up."""
+    members = facts.get("members", [])
+    return [one for one in members if one["nid"] != facts.get("nid") and not is_down(facts, one)]
 
 
 def _server(node: Any, facts: Facts) -> list[tuple[str, Any]]:
@@ -161,26 +180,44 @@ def _memory(node: Any, facts: Facts) -> list[tuple[str, Any]]:
     sizes = {
         "used_memory": int(facts.get("used_memory", 0)),
         "used_memory_rss": held,
-        "used_memory_peak": max(held, resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024),
+        "used_memory_peak": int(facts.get("used_memory_peak", held)),
         "used_memory_startup": int(facts.get("used_memory_startup", 0)),
+        "used_memory_scripts": node.store.scripts.chars + node.store.libraries.chars,
         "total_system_memory": SYSTEM_BYTES,
         "maxmemory": int(facts.get("maxmemory", 0)),
     }
     lines: list[tuple[str, Any]] = []
     for name, size in sizes.items():
         lines += [(name, size), (f"{name}_human", _human(size))]
-    return [*lines, ("maxmemory_policy", facts.get("maxmemory_policy", "noeviction"))]
+    return [
+        *lines,
+        ("maxmemory_policy", facts.get("maxmemory_policy", "noeviction")),
+        ("used_memory_overhead", facts.get("used_memory_overhead", 0)),
+        ("used_memory_dataset", facts.get("used_memory_dataset", 0)),
+        ("mem_fragmentation_ratio", f"{facts.get('mem_fragmentation_ratio', 1):.2f}"),
+        ("mem_fragmentation_bytes", facts.get("mem_fragmentation_bytes", 0)),
+        ("number_of_cached_scripts", len(node.store.scripts)),
+        ("number_of_functions", node.store.libraries.function_count),
+        ("number_of_libraries", len(node.store.libraries.known)),
+    ]
 
 
 def _persistence(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+    saving = int(bool(facts.get("saving", False)))
+    status = "ok" if facts.get("last_save_ok", True) else "err"
+    seconds = facts.get("last_save_duration_seconds", -1)
     lines = [
         ("loading", int(bool(facts.get("loading", False)))),
         ("rdb_changes_since_last_save", facts.get("log_commands", 0)),
-        ("rdb_bgsave_in_progress", int(bool(facts.get("saving", False)))),
+        ("rdb_bgsave_in_progress", saving),
         ("rdb_last_save_time", facts.get("last_save_seconds", 0)),
-        ("rdb_last_bgsave_status", "ok" if facts.get("last_save_ok", True) else "err"),
+        ("rdb_last_bgsave_status", status),
+        ("rdb_last_bgsave_time_sec", seconds),
+        ("rdb_saves", facts.get("forks", 0)),
         ("aof_enabled", 1),  # the log; a write error would end the node
-        ("aof_rewrite_in_progress", 0),
+        ("aof_rewrite_in_progress", saving),  # a snapshot is what shortens the log
+        ("aof_last_rewrite_time_sec", seconds),
+        ("aof_last_bgrewrite_status", status),
         ("aof_rewrite_scheduled", 0),
         ("aof_last_write_status", "ok"),
         ("fsync", facts.get("fsync", "always")),
@@ -198,11 +235,14 @@ def _stats(node: Any, facts: Facts) -> list[tuple[str, Any]]:
         ("total_net_input_bytes", facts.get("input_bytes", 0)),
         ("total_net_output_bytes", facts.get("output_bytes", 0)),
         ("rejected_connections", facts.get("connections_rejected", 0)),
+        ("expired_keys", facts.get("expired_keys", 0)),
         ("evicted_keys", facts.get("evicted_keys", 0)),
         *_hits(facts),
         ("pubsub_channels", len(listeners[NAMED])),
         ("pubsub_patterns", len(listeners[PATTERN])),
         ("pubsubshard_channels", len(listeners[SHARDED])),
+        ("latest_fork_usec", facts.get("last_fork_us", 0)),
+        ("total_forks", facts.get("forks", 0)),
         ("total_error_replies", sum(_errors_of(facts).values())),
         ("handlers_failed", facts.get("handlers_failed", 0)),
         ("callbacks_failed", facts.get("callbacks_failed", 0)),
@@ -275,7 +315,7 @@ def _latencystats(node: Any, facts: Facts) -> list[tuple[str, Any]]:
 
 
 def _replication(node: Any, facts: Facts) -> list[tuple[str, Any]]:
-    others = [member for member in facts.get("members", []) if member["nid"] != facts.get("nid")]
+    others = _connected(facts)
     index = facts.get("index", 0)
     if is_leader(facts):
         lines: list[tuple[str, Any]] = [("role", "master"), ("connected_slaves", len(others))]
@@ -283,7 +323,8 @@ def _replication(node: Any, facts: Facts) -> list[tuple[str, Any]]:
             host, port = split_addr(member["addr"])
             lag = max(0, int(member.get("contact_ms", 0))) // 1000
             offset = member.get("match", 0)
-            line = f"ip={host},port={port},state=online,offset={offset},lag={lag}"
+            state = "send_bulk" if member.get("state") == "snapshot" else "online"
+            line = f"ip={host},port={port},state={state},offset={offset},lag={lag}"
             lines.append((f"slave{at}", line))
     else:
         host, port = split_addr(facts.get("leader_addr", ""))
@@ -298,7 +339,11 @@ def _replication(node: Any, facts: Facts) -> list[tuple[str, Any]]:
             ("slave_read_only", 0),
             ("connected_slaves", 0),
         ]
-    return [*lines, ("master_repl_offset", facts.get("commit_index", index))]
+    return [
+        *lines,
+        ("master_replid", f"{facts.get('cluster', 0):040x}"),
+        ("master_repl_offset", facts.get("commit_index", index)),
+    ]
 
 
 def _last_heard(facts: Facts) -> list[tuple[str, int]]:
@@ -345,6 +390,7 @@ SECTIONS: Final = {
     "stats": _stats,
     "replication": _replication,
     "cpu": _cpu,
+    "modules": lambda node, facts: [],
     "commandstats": _commandstats,
     "errorstats": _errorstats,
     "latencystats": _latencystats,
@@ -364,8 +410,19 @@ def do_role(node: Any, words: Words) -> list[Any]:
         link = "connected" if facts.get("leader_nid") else "connect"
         return ["slave", host, port, "removed" if is_removed(facts) else link, index]
     replicas = []
-    for member in facts.get("members", []):
-        if member["nid"] != facts.get("nid"):
-            host, port = split_addr(member["addr"])
-            replicas.append([host, str(port), str(member.get("match", 0))])
+    for member in _connected(facts):
+        host, port = split_addr(member["addr"])
+        replicas.append([host, str(port), str(member.get("match", 0))])
     return ["master", index, replicas]
+
+
+@COMMANDS.local("MODULE subcommand [argument ...]", "4.0.0", "Lists modules; there are none.")
+def do_module(node: Any, words: Words) -> list[Status]:
+    name = str(words[1]).lower()
+    if name in ("load", "loadex", "unload"):
+        raise CommandError("Redis modules are not supported; add commands in Python instead")
+    if name not in ("list", "help"):
+        raise subcommand_error("module", words[1])
+    if len(words) > 2:
+        raise arity_error(f"module|{name}")
+    return [Status("MODULE LIST")] if name == "help" else []

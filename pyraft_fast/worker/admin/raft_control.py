@@ -81,6 +81,27 @@ def do_bgsave(node: Any, words: Words) -> Status:
     return Status("Background saving started")
 
 
+@COMMANDS.local("BGREWRITEAOF", "1.0.0", "Starts to write a snapshot, which shortens the log.")
+def do_bgrewriteaof(node: Any, words: Words) -> Status:
+    alone(words)
+    node.request_snapshot()
+    return Status("Background append only file rewriting started")
+
+
+@COMMANDS.write(
+    "RAFT.UPGRADE",
+    "0.1.0",
+    "Switches an upgraded cluster to the rules of this release.",
+    group="cluster",
+    level=3,
+    grows=False,
+)
+def do_upgrade(node: Any, words: Words) -> int:
+    """Return the level in force. Dispatching a command of level 3 has already raised it."""
+    alone(words)
+    return int(node.store.level)
+
+
 @COMMANDS.local(
     "RAFT.BACKUP [name offset]",
     "0.1.0",

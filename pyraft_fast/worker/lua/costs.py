@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import SCRIPT_STEPS_MAX
+from pyraft_fast.worker.acl.categories import each
 from pyraft_fast.worker.commands.strings import do_strlen, is_string
 from pyraft_fast.worker.data.scans import SMALL
 from pyraft_fast.worker.records import OURS
@@ -98,22 +99,18 @@ def _page(node: Any, words: Words, reply: Any) -> int:
     return 200 + 12 * size
 
 
-def _each(names: str, price: Price) -> dict[str, Price]:
-    return dict.fromkeys(names.split(), price)
-
-
-PRICES: Final = {
-    **_each("copy sunion sunionstore bitcount bitpos bitop", _all_elements(12)),
-    **_each("dump restore restore-asking sort sort_ro zunion zunionstore", _all_elements(40)),
-    **_each("sinter sintercard sinterstore zinter zintercard zinterstore", _intersection),
-    **_each("sdiff sdiffstore zdiff zdiffstore", _difference),
-    **_each("linsert lpos lrem", _search),
-    **_each("append bitfield setbit setrange", _string_copy),
-    **_each("georadius georadius_ro georadiusbymember georadiusbymember_ro", _area),
-    **_each("geosearch geosearchstore", _area),
-    **_each("pfadd incrbyfloat hincrbyfloat", _each_argument(150)),
-    **_each("pfcount pfmerge", _each_argument(10_000)),
-    **_each("scan hscan sscan zscan", _page),
+PRICES: Final[dict[str, Price]] = {
+    **each("copy sunion sunionstore bitcount bitpos bitop", _all_elements(12)),
+    **each("dump restore restore-asking sort sort_ro zunion zunionstore", _all_elements(40)),
+    **each("sinter sintercard sinterstore zinter zintercard zinterstore", _intersection),
+    **each("sdiff sdiffstore zdiff zdiffstore", _difference),
+    **each("linsert lpos lrem", _search),
+    **each("append bitfield setbit setrange", _string_copy),
+    **each("georadius georadius_ro georadiusbymember georadiusbymember_ro", _area),
+    **each("geosearch geosearchstore", _area),
+    **each("pfadd incrbyfloat hincrbyfloat", _each_argument(150)),
+    **each("pfcount pfmerge", _each_argument(10_000)),
+    **each("scan hscan sscan zscan", _page),
     "zrangestore": _stored,
     "lcs": _subsequence,
     "keys": _keyspace,

@@ -238,7 +238,9 @@ class Engine:
         ReplyError, CommandError.
         """
         try:
-            return self._interpreter(journal.is_metered).run(sha, text, keys, arguments, journal, function)
+            return self._interpreter(journal.is_metered).run(
+                sha, text, keys, arguments, journal, function
+            )
         except NoRoom:
             self._own.shared = None
         journal.begin_anew()

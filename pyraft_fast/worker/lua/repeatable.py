@@ -15,8 +15,16 @@ from pyraft_fast._elements import HashOrder
 from pyraft_fast.errors import CommandError
 from pyraft_fast.worker.commands.strings import do_strlen, is_string
 from pyraft_fast.worker.data.scans import HASHES, Scans
-from pyraft_fast.worker.types import Stream
-from pyraft_fast.worker.words import Handler, Words, arity_error, option, positive, raw, syntax_error
+from pyraft_fast.worker.types import SortedSet, Stream
+from pyraft_fast.worker.words import (
+    Handler,
+    Words,
+    arity_error,
+    option,
+    positive,
+    raw,
+    syntax_error,
+)
 
 ELEMENT_STEPS: Final = 10  # to copy one name and put it in order
 OVERHEAD_BYTES: Final = 56  # per key or element
@@ -80,7 +88,8 @@ def _elements_bytes(value: Any) -> int:
     count = len(value) if isinstance(value, Sized) else 0
     if not count or isinstance(value, Stream):
         return count * STREAM_ENTRY_BYTES
-    sample = list(islice(value, SAMPLES))
+    elements = value.members(0, min(count, SAMPLES)) if isinstance(value, SortedSet) else value
+    sample = list(islice(elements, SAMPLES))
     values = [value[field] for field in sample] if isinstance(value, dict) else []
     return count * sum(map(_text_bytes, sample + values)) // len(sample)
 
