@@ -243,13 +243,13 @@ cdef int set_protocol(lua_State* lua) noexcept:
 
 
 cdef int call_command(lua_State* lua) noexcept:
-    charge_call(lua)
+    charge_call(lua, CALL_STEPS)
     cdef int count = serve(lua, False)
     return lua_error(lua) if count < 0 else count
 
 
 cdef int call_function(lua_State* lua) noexcept:
-    charge_call(lua)
+    charge_call(lua, LIBRARY_STEPS)
     cdef int count = serve(lua, True)
     return lua_error(lua) if count < 0 else count
 

@@ -25,7 +25,8 @@ cdef enum:
     SAMPLE_STEPS = 97  # instructions between two hooks; a prime, so samples move through a loop
     SAMPLE_CHARGE_MAX = 2000000  # so that one unlucky sample cannot end a script
     OP_CONCAT = 21
-    CALL_STEPS = 30  # per command, or call into Python
+    CALL_STEPS = 30  # per command
+    LIBRARY_STEPS = 120  # per call of a library function that is written in Python
     VALUE_STEPS = 8  # per value passed between Lua and Python
     NUMBER_TEXT_STEPS = 15  # to format a number
     PASSED_BYTES_PER_STEP = 4
@@ -51,11 +52,11 @@ cdef inline long long passing_steps(lua_State* lua, int place) noexcept:
     return VALUE_STEPS + string_bytes(lua, place) // PASSED_BYTES_PER_STEP
 
 
-cdef void charge_call(lua_State* lua) noexcept:
+cdef void charge_call(lua_State* lua, int steps) noexcept:
     """Charge for a call into Python with the values on the stack, or stop the script before it."""
     cdef Bounds* bounds = bounds_of(lua)
     cdef int place
-    charge(bounds, CALL_STEPS)
+    charge(bounds, steps)
     for place in range(1, lua_gettop(lua) + 1):
         charge(bounds, passing_steps(lua, place))
     stop_if_over(lua, bounds)

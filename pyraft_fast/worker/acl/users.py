@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyraft_fast.errors import CommandError, RaftException, TryAgain, WrongPass
 from pyraft_fast.future import Future
 from pyraft_fast.limits import USERS_CHARS_MAX, USERS_MAX
+from pyraft_fast.passwords import trim
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.worker.acl.categories import ours
 from pyraft_fast.worker.acl.denials import Denials
@@ -42,14 +43,14 @@ class Users:
 
     __slots__ = (
         "_chars", "_databases", "_read", "acting", "catch_up", "denials", "known", "on_change",
-        "on_denied", "own_hash", "propose",
+        "on_denied", "own_hashes", "propose",
     )  # fmt: skip
 
     def __init__(self, databases: Databases) -> None:
         self._databases = databases
         self._read: dict[str, tuple[str, User]] = {}  # the newest users that were made of texts
         self._chars: int | None = None  # of all names and rules; None until they are counted
-        self.own_hash = ""  # of the password in this node's settings
+        self.own_hashes: list[str] = []  # of the password in this node's settings
         # As clients meet them: they stay while the data of a snapshot come in.
         self.known: dict[str, User] = {DEFAULT: User(DEFAULT, FREE)}
         self.acting: User | None = None  # with whose permissions a script runs
@@ -153,15 +154,18 @@ class Users:
 
     def _shown(self, name: str) -> User | None:
         user = self.find(name)
-        if user is None or name != DEFAULT or not self.own_hash:
+        if user is None or name != DEFAULT or not self.own_hashes:
             return user
         user = User(name, user.encode())
-        user.change(f"#{self.own_hash}", knows_all)
+        for one in self.own_hashes:
+            user.change(f"#{one}", knows_all)
         return user
 
     def ask_for(self, password: str | None) -> None:
         """The settings of this node ask for a password."""
-        self.own_hash = "" if password is None else hash_of(password)
+        # Clients of earlier releases may still send it with its line end.
+        accepted = () if password is None else (trim(password), password)
+        self.own_hashes = [hash_of(one) for one in accepted]
         self._look_at(DEFAULT)
 
     @property

@@ -19,12 +19,14 @@ from pyraft_fast.worker.acl.categories import each
 from pyraft_fast.worker.commands.strings import do_strlen, is_string
 from pyraft_fast.worker.data.scans import SMALL
 from pyraft_fast.worker.records import OURS
-from pyraft_fast.worker.words import Words, read_scan
+from pyraft_fast.worker.types import Stream
+from pyraft_fast.worker.words import Words, option, read_scan
 
 Price = Callable[[Any, Words, Any], int]  # of the node, the command, and its reply or None
 
 COMMAND_STEPS_MAX: Final = SCRIPT_STEPS_MAX // 3  # one estimate alone never ends a script
 BYTES_PER_UNIT: Final = 64  # a string counts as one element for every 64 bytes
+STREAM_ENTRY_UNITS: Final = 8  # an entry counts as this many elements
 # The fixed part, for groups whose commands take much longer than a GET.
 GROUP_STEPS: Final = {"sorted-set": 30, "stream": 50, "bitmap": 80, "tree": 100, "geo": 500}
 
@@ -42,6 +44,8 @@ def _size(node: Any, key: str) -> int:
     value = node.store.find(key)
     if value is not None and is_string(value):
         return int(do_strlen(node, ["strlen", key])) // BYTES_PER_UNIT
+    if isinstance(value, Stream):
+        return STREAM_ENTRY_UNITS * len(value)
     return len(value) if isinstance(value, Sized) else 0
 
 
@@ -66,7 +70,15 @@ def _difference(node: Any, words: Words, reply: Any) -> int:
 def _search(node: Any, words: Words, reply: Any) -> int:
     """A miss reads the whole list. A hit is cheaper, since queues find their jobs near an end."""
     is_miss = reply in (None, -1, []) or (reply == 0 and words[0].lower() == "lrem")
-    return _size(node, words[1]) // (1 if is_miss else 8)
+    return _size(node, words[1]) // (1 if is_miss else 4)
+
+
+def _pending(node: Any, words: Words, reply: Any) -> int:
+    """With IDLE, a reply shorter than asked for means that all pending entries were read."""
+    if reply is None or len(words) < 8 or option(words[3]) != "IDLE" or len(reply) >= int(words[7]):
+        return 0
+    stream: Stream = node.store.find(words[1])
+    return 4 * len(stream.groups[words[2]].deliveries)
 
 
 def _stored(node: Any, words: Words, reply: Any) -> int:
@@ -100,7 +112,8 @@ def _page(node: Any, words: Words, reply: Any) -> int:
 
 
 PRICES: Final[dict[str, Price]] = {
-    **each("copy sunion sunionstore bitcount bitpos bitop", _all_elements(12)),
+    **each("copy sunion sunionstore", _all_elements(4)),
+    **each("bitcount bitpos bitop", _all_elements(12)),
     **each("dump restore restore-asking sort sort_ro zunion zunionstore", _all_elements(40)),
     **each("sinter sintercard sinterstore zinter zintercard zinterstore", _intersection),
     **each("sdiff sdiffstore zdiff zdiffstore", _difference),
@@ -108,8 +121,10 @@ PRICES: Final[dict[str, Price]] = {
     **each("append bitfield setbit setrange", _string_copy),
     **each("georadius georadius_ro georadiusbymember georadiusbymember_ro", _area),
     **each("geosearch geosearchstore", _area),
-    **each("pfadd incrbyfloat hincrbyfloat", _each_argument(150)),
-    **each("pfcount pfmerge", _each_argument(10_000)),
+    **each("incrbyfloat hincrbyfloat", _each_argument(500)),
+    "pfadd": _each_argument(150),
+    "xpending": _pending,
+    **each("pfcount pfmerge", _each_argument(20_000)),
     **each("scan hscan sscan zscan", _page),
     "zrangestore": _stored,
     "lcs": _subsequence,

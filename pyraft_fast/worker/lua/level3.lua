@@ -14,7 +14,7 @@ local redis, strings, tables = library("redis"), library("string"), library("tab
 
 local PRICES = {
   [base] = { tonumber = { 2, 1 / 16 }, unpack = { 2 } },
-  [tables] = { concat = { 4, 2, 1 / 32 }, sort = { 4, 32 }, maxn = { 2, 2 }, foreachi = { 2, 2 } },
+  [tables] = { concat = { 4, 8, 1 / 32 }, sort = { 4, 32 }, maxn = { 2, 2 }, foreachi = { 2, 2 } },
   [strings] = {
     byte = { 0 }, char = { 2 }, format = { 16, 0, 1 / 32 }, sub = { 0, 0, 1 / 128 },
     lower = { 2, 1 / 8 }, upper = { 2, 1 / 8 }, reverse = { 2, 1 / 8 }, gsub = { 4, 0, 1 / 64 },
@@ -26,10 +26,10 @@ end
 tables.insert, tables.remove = shifting(table.insert, 3), shifting(table.remove, 2)
 strings.gfind = strings.gmatch
 
-local function charged_for_result(work)
+local function charged_for_result(work, steps_per_byte)
   return function(...)
     local text = work(...)
-    spend(#text / 4)
+    spend(#text * steps_per_byte)
     return text
   end
 end
@@ -42,10 +42,10 @@ local function charged_for_argument(work, steps_per_byte)
   end
 end
 
-strings.rep = charged_for_result(strings.rep)
+strings.rep = charged_for_result(strings.rep, 1 / 4)
 
 local msgpack = library("cmsgpack")
-msgpack.pack = charged_for_result(msgpack.pack)
+msgpack.pack = charged_for_result(msgpack.pack, 1 / 4)
 msgpack.unpack = charged_for_argument(msgpack.unpack, 1 / 64)
 
 -- Lua turns hooks off while it handles an error raised by one, so nothing could stop the handler.
@@ -83,7 +83,7 @@ end
 
 local function complete_json(json, settings)
   for name, setting in next, settings do json[name] = setting end
-  json.encode = charged_for_result(json.encode)
+  json.encode = charged_for_result(json.encode, 1)
   json.decode = charged_for_argument(json.decode, 1 / 2)
   function json.new() return complete_json(sandbox.new_json(json.null)) end
   return json
