@@ -4,20 +4,28 @@
 
 `rediss` is with TLS. The names behind the question mark are those of redis-py. A URL may name
 several members: rediss://host1:5010,host2:5010?ssl_ca_certs=ca.crt
+
+A password may contain commas and other punctuation; only `%` must be written as `%25`. Error
+messages never quote any part of it.
 """
 
 from __future__ import annotations
 
+import re
 import ssl
 from collections.abc import Iterable
 from typing import Final, NamedTuple
-from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
+from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlsplit
 
 from pyraft_fast.address import Address, parse_address
 from pyraft_fast.errors import ConfigError
 
 PORT: Final = 6379  # of URLs that name none, as for any client of Redis
 FILES: Final = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
+NEXT_URL: Final = re.compile(r",(?=\s*rediss?://)", re.IGNORECASE)
+# User and password end at the last @ before the TLS options, whose paths may contain an @ too.
+CREDENTIALS: Final = re.compile(r"(?<=://)(?:(?!\?ssl_\w+=).)*(?=@)", re.DOTALL)
+MALFORMED: Final = "an address is neither HOST:PORT nor rediss://USER:PASSWORD@HOST:PORT/DATABASE"
 
 
 class Named(NamedTuple):
@@ -35,7 +43,8 @@ def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None)
 
     Raises ConfigError.
     """
-    listed = _split(members) if isinstance(members, str) else list(members)
+    texts = NEXT_URL.split(members) if isinstance(members, str) else members
+    listed = [member for text in texts for member in _split(text)]
     if not listed:
         raise ConfigError("name at least one member, as in Client('127.0.0.1:5010')")
     found = Named([])
@@ -45,36 +54,55 @@ def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None)
         if "://" not in text:
             found.members.append(parse_address(text, "127.0.0.1"))
             continue
-        url = urlsplit(text.strip())
-        found = _with_url(found, text, url)
+        url = _parse_url(text)
+        found = _with_url(found, url)
         has_tls |= url.scheme == "rediss"
         files |= dict(parse_qsl(url.query))
-    if unknown := files.keys() - set(FILES):
-        raise ConfigError(f"{', '.join(sorted(unknown))} means nothing here; see {FILES}")
     return found._replace(context=_context(tls, files)) if has_tls else found
 
 
 def _split(text: str) -> list[str]:
-    url = urlsplit(text.strip())
-    user, at, hosts = url.netloc.rpartition("@")
-    if "," not in hosts or text.count("://") > 1:
+    """Split a text with at most one URL into its members."""
+    if "://" not in text:
+        if "@" in text:
+            raise ConfigError(MALFORMED)
         return text.split(",")
-    return [url._replace(netloc=f"{user}{at}{host}").geturl() for host in hosts.split(",")]
+    if not re.match(r"\s*[a-zA-Z][\w+]*://", text):
+        raise ConfigError(MALFORMED)
+    text = CREDENTIALS.sub(_escape, text, count=1)
+    query = text.partition("?")[2]
+    if any(name not in FILES for name, _ in parse_qsl(query)):
+        raise ConfigError(f"an address has an unknown option; the options are {', '.join(FILES)}")
+    start, hosts, rest = re.findall(r"(?s)(.*?://(?:[^@/?]*@)?)([^/?]*)(.*)", text)[0]
+    if "," not in hosts:
+        return text.split(",")
+    return [f"{start}{host.strip()}{rest}" for host in hosts.split(",")]
 
 
-def _with_url(found: Named, text: str, url: SplitResult) -> Named:
+def _escape(credentials: re.Match[str]) -> str:
+    return quote(credentials[0], safe="%:", errors="surrogateescape")
+
+
+def _parse_url(text: str) -> SplitResult:
+    try:
+        return urlsplit(text.strip())
+    except ValueError:
+        raise ConfigError(MALFORMED) from None
+
+
+def _with_url(found: Named, url: SplitResult) -> Named:
     if url.scheme not in ("redis", "rediss"):
-        raise ConfigError(f"{url.scheme}:// is no address of a node; rediss://HOST:PORT is")
+        raise ConfigError(f"{url.scheme}:// is not supported; use redis:// or rediss://")
     database = url.path.strip("/")
     try:
         found.members.append(Address(url.hostname or "127.0.0.1", url.port or PORT))
         number = int(database) if database else None
     except ValueError:
-        shown = text.rpartition("@")[2]  # without the password
-        raise ConfigError(f"{shown} is not rediss://HOST:PORT/DATABASE") from None
+        # If the host was forgotten, the bad port is really the password. So quote nothing.
+        raise ConfigError(f"{MALFORMED}: its port or database is not a valid number") from None
     return found._replace(
         user=unquote(url.username) if url.username else found.user,
-        password=unquote(url.password) if url.password else found.password,
+        password=unquote(url.password or "", errors="surrogateescape") or found.password,
         database=found.database if number is None else number,
     )
 

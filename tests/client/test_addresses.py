@@ -26,6 +26,30 @@ def test_what_a_url_says_counts_for_all_its_members() -> None:
     assert (found.user, found.password, found.database) == ("ann", "a,b", 3)
 
 
-def test_an_address_that_is_none_is_shown() -> None:
-    with pytest.raises(ConfigError, match="b:x"):
-        read_members("redis://ann:secret@a:5010,b:x", None)
+@pytest.mark.parametrize("password", ["a,b", "a@b,c:1", "a/b?c=d#e", "[a", "a://b", "ü ,\udcff"])
+@pytest.mark.parametrize(
+    "form",
+    [
+        "redis://ann:{0}@a:1,b:2/3",
+        "redis://ann:{0}@a:1,redis://ann:{0}@b:2",
+        "a:1,redis://ann:{0}@b:2",
+    ],
+)
+def test_a_password_may_contain_punctuation(form: str, password: str) -> None:
+    found = read_members(form.format(password), None)
+    assert (found.user, found.password) == ("ann", password)
+    assert [str(one) for one in found.members] == ["a:1", "b:2"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "redis://ann:open,sesame@a:5010,b:x", "redis://ann:open,sesame", "open,sesame@a:1",
+        "redis:/:open,sesame@a:1", "http://:open,sesame@a:1", "redis://a:1?password=open,sesame",
+        "redis://:open,sesame@[a:1", "redis://:open@a:sesame", "redis://:open/sesame@a:1/x",
+    ],
+)  # fmt: skip
+def test_errors_quote_no_part_of_a_password(text: str) -> None:
+    with pytest.raises(ConfigError) as caught:
+        read_members(text, None)
+    assert "open" not in str(caught.value) and "sesame" not in str(caught.value)
