@@ -22,8 +22,9 @@ from pyraft_fast.settings import Settings
 from pyraft_fast.storage import legacy, names, snapshot
 from pyraft_fast.storage.disk import OS_DISK, failed
 from pyraft_fast.storage.segments import is_blank
-from pyraft_fast.worker.data.agreement import read_agreement
+from pyraft_fast.worker.data.agreement import Agreement, read_agreement
 from pyraft_fast.worker.data.codes import STREAM, TREE, WATCH, freeze, thaw
+from pyraft_fast.worker.data.counters import advance_counters
 from pyraft_fast.worker.data.stream_codes import shift_times
 from pyraft_fast.worker.types import RedisList
 
@@ -60,8 +61,10 @@ def put_beside(path: str, folder: str, nid: str) -> str:
         raise StorageError(f"{path} is no snapshot, neither of this program nor of pyraft")
     else:
         meta = snapshot.verify_snapshot(path)
-        shift_ms = read_agreement(meta.agreement).shift_ms if meta.agreement else 0
-        items, now = _by_the_wall(snapshot.read_items(path), shift_ms), meta.time_ms + shift_ms
+        agreement = read_agreement(meta.agreement) if meta.agreement else Agreement()
+        now = meta.time_ms + agreement.shift_ms
+        items = _by_the_wall(snapshot.read_items(path), agreement.shift_ms)
+        items = advance_counters(items, agreement, max(time.time_ns() // 1000, now * 1000))
     target = names.joined(folder, names.load_name(nid))
     head = snapshot.Meta(
         cluster=0, index=1, term=1, time_ms=now, membership=b"", sessions={}, keys=0
