@@ -1,14 +1,16 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False, binding=False
-"""What takes a look at each byte of Redis' values: the checksum, and texts that LZF has packed."""
+"""The byte-by-byte work of the RDB format: checksums, LZF decompression and element encoding."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport uint64_t
 
+include "_rdb_write.pxi"
+
 cdef uint64_t POLYNOMIAL = 0x95AC9329AC4BC9B5  # Jones, reflected
-cdef uint64_t[8][256] TABLES  # of a byte, and of one with up to seven behind it
+cdef uint64_t[8][256] TABLES  # slicing-by-8
 
 cdef enum:
-    GROWTH_MAX = 88  # three bytes stand for 264 at most
+    GROWTH_MAX = 88  # three bytes of LZF expand to at most 264
 
 
 cdef void fill_tables() noexcept:
@@ -29,7 +31,7 @@ fill_tables()
 
 
 def crc64(bytes data not None, uint64_t before=0, /):
-    """Redis' checksum of what follows on bytes whose checksum was `before`."""
+    """Return Redis' CRC-64 of `data`, continuing from the checksum `before`."""
     cdef const unsigned char* at = <const unsigned char*> PyBytes_AS_STRING(data)
     cdef const unsigned char* end = at + PyBytes_GET_SIZE(data)
     cdef uint64_t crc = before
@@ -51,16 +53,16 @@ def crc64(bytes data not None, uint64_t before=0, /):
 
 
 def unpack(bytes data not None, Py_ssize_t size, /):
-    """The `size` bytes that LZF has packed: pieces as they are, and others that came before.
+    """Decompress LZF data into exactly `size` bytes, or raise ValueError.
 
-    Raises ValueError where they are not that many; no more memory is taken than they could fill.
+    An impossible `size` is rejected before any memory is allocated.
     """
     cdef const unsigned char* at = <const unsigned char*> PyBytes_AS_STRING(data)
     cdef const unsigned char* end = at + PyBytes_GET_SIZE(data)
     cdef unsigned char* out
     cdef Py_ssize_t filled = 0, count, back
     if not 0 <= size <= GROWTH_MAX * PyBytes_GET_SIZE(data):
-        raise ValueError("a packed text cannot have that length")
+        raise ValueError("a compressed string cannot have that length")
     unpacked = PyBytes_FromStringAndSize(NULL, size)
     out = <unsigned char*> PyBytes_AS_STRING(unpacked)
     while at < end:
@@ -69,7 +71,7 @@ def unpack(bytes data not None, Py_ssize_t size, /):
         if count < 32:
             count += 1
             if end - at < count or size - filled < count:
-                raise ValueError("a packed text is damaged")
+                raise ValueError("a compressed string is damaged")
             while count:
                 out[filled] = at[0]
                 filled += 1
@@ -83,15 +85,15 @@ def unpack(bytes data not None, Py_ssize_t size, /):
             at += 1
         count += 2
         if at == end:
-            raise ValueError("a packed text is damaged")
+            raise ValueError("a compressed string is damaged")
         back += at[0] + 1
         at += 1
         if back > filled or size - filled < count:
-            raise ValueError("a packed text is damaged")
-        while count:  # it may go on with what it adds
+            raise ValueError("a compressed string is damaged")
+        while count:  # source and destination may overlap
             out[filled] = out[filled - back]
             filled += 1
             count -= 1
     if filled != size:
-        raise ValueError("a packed text is damaged")
+        raise ValueError("a compressed string is damaged")
     return unpacked

@@ -16,7 +16,14 @@ from typing import Final, TextIO
 
 from pyraft_fast.client.threads import Client
 from pyraft_fast.errors import ConfigError, StorageError
-from pyraft_fast.moving.connecting import ADDRESS_HELP, add_client_flags, client_options, explained
+from pyraft_fast.moving.connecting import (
+    ADDRESS_HELP,
+    Parser,
+    add_client_flags,
+    client_options,
+    explained,
+)
+from pyraft_fast.moving.inputs import unpacked
 from pyraft_fast.moving.progress import Progress, size_of
 from pyraft_fast.storage.disk import OS_DISK, failed
 from pyraft_fast.storage.names import TEMPORARY
@@ -27,17 +34,17 @@ from pyraft_fast.worker.words import raw
 POLL_SECONDS: Final = 0.05  # while the node writes its snapshot
 PIPE: Final = "-"
 DESCRIPTION: Final = """\
-Write all data of a running cluster to a file: keys of all databases with their deadlines, scripts,
-functions, and the state of its own machines, as they were at one moment. The cluster goes on.
+Write a point-in-time backup of a running cluster: all databases with their deadlines, scripts,
+functions, and the state of machines. The cluster keeps serving.
 """
 EPILOG: Final = """\
   pyraft-fast backup 10.0.0.1:5010 monday.backup
   pyraft-fast backup 10.0.0.1:5010 - | gzip > monday.backup.gz
   pyraft-fast backup --check monday.backup
 
-`pyraft-fast restore` begins a new cluster with it.
+`pyraft-fast restore` starts a new cluster from a backup.
 
-exit status: 0 the backup is whole; 1 it is not, or there is none; 2 flags that cannot be used.
+exit status: 0 the backup is intact; 1 it is damaged or could not be made; 2 invalid flags.
 """
 
 
@@ -46,13 +53,15 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
     args = _parser().parse_args(argv)
     if args.check is not None:
         if args.address is not None:
-            raise ConfigError("--check FILE takes nothing else")
-        out.write(f"{args.check}: {shown(args.check, verify_snapshot(args.check))}\n")
+            raise ConfigError("--check FILE takes no other arguments")
+        with unpacked(args.check) as path:
+            summary = shown(path, verify_snapshot(path))
+        out.write(f"{args.check}: {summary}\n")
         return 0
-    if args.file is None:
-        raise ConfigError("say where from and where to: pyraft-fast backup ADDRESS FILE")
+    if args.file is None or "://" in args.file:
+        raise ConfigError("name the cluster, then the file: pyraft-fast backup ADDRESS FILE")
     if args.file == PIPE and sys.stdout.isatty():
-        raise ConfigError("standard output is a terminal; name a file, or a program behind a |")
+        raise ConfigError("standard output is a terminal; name a file, or use a pipe")
     client = Client(args.address, **client_options(args))
     with explained(), Progress(err) as progress, client:
         pieces = fetch(client, progress)
@@ -67,7 +76,7 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
+    parser = Parser(
         prog="pyraft-fast backup",
         description=DESCRIPTION,
         epilog=EPILOG,
@@ -78,7 +87,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "file", nargs="?", metavar="FILE", help="where to write it; - is standard output"
     )
-    parser.add_argument("--check", metavar="FILE", help="check a backup instead, to its last byte")
+    parser.add_argument("--check", metavar="FILE", help="verify every byte of an existing backup")
     add_client_flags(parser)
     return parser
 
@@ -93,7 +102,7 @@ def fetch(client: Client, progress: Progress) -> Iterator[bytes]:
     while True:
         total, piece = client.command("RAFT.BACKUP", name, offset)
         if total < 0:
-            progress.show("the node writes a snapshot")
+            progress.show("the node is writing a snapshot")
             time.sleep(POLL_SECONDS)
             continue
         if not piece:
@@ -103,7 +112,7 @@ def fetch(client: Client, progress: Progress) -> Iterator[bytes]:
         yield data
         progress.show(f"{size_of(offset)} of {size_of(total)}", offset, total)
     if offset != total:
-        raise StorageError(f"the backup has {total} bytes, and {offset} of them came")
+        raise StorageError(f"only {offset} of the backup's {total} bytes arrived")
 
 
 def write_file(path: str, pieces: Iterator[bytes]) -> Meta:

@@ -4,19 +4,33 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import os
+import re
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 from pyraft_fast.client.addresses import read_members
 from pyraft_fast.errors import ConfigError, NoAuth
+from pyraft_fast.passwords import read_password_file, read_password_variable
 
 PASSWORD_VARIABLE: Final = "REDISCLI_AUTH"  # that redis-cli knows, too
 ADDRESS_HELP: Final = (
     "a node of the cluster, or several: HOST:PORT,HOST:PORT; with TLS "
     "rediss://HOST:PORT?ssl_ca_certs=FILE"
 )
-PASSWORD_BYTES_MAX: Final = 4096
+
+
+class Parser(argparse.ArgumentParser):
+    """An argument parser that keeps passwords out of its error messages."""
+
+    def error(self, message: str) -> NoReturn:
+        if message.startswith("unrecognized arguments"):  # such as redis-cli's `-a PASSWORD`
+            message = "unrecognized arguments (not shown, since they may contain a password)"
+        super().error(message)
+
+
+def redacted(argument: str) -> str:
+    """Hide the password in an argument that was taken for a file but may be an address."""
+    return re.sub(r"(?s).*@(?=.*:\d)|.*:.*@", "***@", argument)
 
 
 def add_client_flags(parser: argparse.ArgumentParser) -> None:
@@ -40,7 +54,7 @@ def read_cluster(members: str) -> str:
 
 def client_options(args: argparse.Namespace) -> dict[str, Any]:
     """What a `Client` needs besides addresses. Raises ConfigError."""
-    return {"user": args.user, "password": _password(args.password_file)}
+    return {"user": args.user, "password": read_password(args.password_file, PASSWORD_VARIABLE)}
 
 
 @contextlib.contextmanager
@@ -55,14 +69,6 @@ def explained() -> Iterator[None]:
         ) from None
 
 
-def _password(path: str | None) -> str | None:
-    if path is None:
-        return os.environ.get(PASSWORD_VARIABLE) or None
-    try:
-        with open(path, encoding="utf-8", errors="surrogateescape") as file:
-            found = file.read(PASSWORD_BYTES_MAX).strip("\r\n")
-    except OSError as error:
-        raise ConfigError(f"cannot read {path}: {error.strerror}") from None
-    if not found:
-        raise ConfigError(f"{path} holds no password")
-    return found
+def read_password(path: str | None, variable: str) -> str | None:
+    """Read a password from a file if one is named, or else from an environment variable."""
+    return read_password_variable(variable) if path is None else read_password_file(path)

@@ -1,128 +1,156 @@
-"""Copies a file into a cluster: one of Redis or Valkey, or a backup.
-
-It is checked to its last byte before anything is sent.
-"""
+"""Imports RDB files, AOFs and backups. Nothing is sent until the whole input has been checked."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator
-from typing import BinaryIO, Final
+import re
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack
+from typing import Any, BinaryIO, Final
 
 from pyraft_fast._rdb import crc64
-from pyraft_fast.errors import BadPayload, CommandError, DamagedFile, StorageError
+from pyraft_fast.errors import BadPayload, DamagedFile, StorageError
 from pyraft_fast.limits import MIB
+from pyraft_fast.moving import aof
+from pyraft_fast.moving.inputs import TOP_BYTES, read_top, unpacked
+from pyraft_fast.moving.scratch import Scratch
 from pyraft_fast.moving.target import Target
-from pyraft_fast.rdb.files import CHECK_BYTES, HEAD_BYTES, NAMES, Entry, Library, read_file
-from pyraft_fast.rdb.payload import dump_libraries, dump_value
+from pyraft_fast.rdb.files import CHECK_BYTES, HEAD_BYTES, NAMES, Entry, Key, Library, read_file
+from pyraft_fast.rdb.payload import dump_libraries
 from pyraft_fast.rdb.reader import Reader
 from pyraft_fast.storage import snapshot
 from pyraft_fast.worker.acl.users import STORE as USERS
-from pyraft_fast.worker.commands.dumping import value_of
+from pyraft_fast.worker.commands.dumping import rdb_entries
 from pyraft_fast.worker.commands.once import ANSWERS, SESSIONS
 from pyraft_fast.worker.data import codes
 from pyraft_fast.worker.data.agreement import read_agreement
 from pyraft_fast.worker.words import raw
 
-UNCHECKED: Final = bytes(CHECK_BYTES)
-FIRST_VERSION: Final = b"REDIS0001"
-CHECKED_VERSION: Final = b"REDIS0005"  # of Redis 2.6, whose files are the first with a checksum
-TOP_BYTES: Final = 4096
-Looked = Callable[[int, int], None]
+UNCHECKED: Final = bytes(CHECK_BYTES)  # written with `rdbchecksum no`
+CHECKED_VERSION: Final = b"REDIS0005"  # Redis 2.6 added the checksum
+AOF_BASE: Final = b"\xfa\x08aof-base\xc0\x01"  # the auxiliary field aof-base = 1
+HARMLESS_TAIL: Final = re.compile(rb"([0-9a-f]{40})?\s*")  # `redis-cli --rdb -` adds an end marker
+Show = Callable[[str, int, int], None]
+Warn = Callable[[str], None]
 
 
-def copy_file(path: str, target: Target, looked: Looked) -> None:
-    """Take over all that is in a file; `looked(done, total)` is told of each step.
+def copy_file(name: str, target: Target, show: Show, warn: Warn) -> None:
+    """Import a file or folder, reporting progress to `show(step, done, total)`.
 
-    Raises StorageError for a file that cannot be read or is damaged, and says where.
+    Raises StorageError, before anything is written, if the input is unreadable or damaged.
     """
     try:
-        with open(path, "rb") as file:
-            top = file.read(TOP_BYTES)
-            is_backup = snapshot.MAGIC.encode() in top and not top.startswith(NAMES)
-            file.seek(0)
-            if not is_backup:
-                _copy_rdb(path, file, target, looked)
+        parts = aof.find_parts(name)
+        with ExitStack() as stack:
+            files = {str(one): stack.enter_context(unpacked(str(one))) for one in parts.paths}
+            first, path = next(iter(files.items()))
+            top = read_top(path)
+            if parts.is_aof or top.startswith(aof.STARTS):
+                _copy_aof(files, target, show, warn)
+            elif top.startswith(NAMES):
+                _copy_rdb(first, path, target, show, warn)
+            elif snapshot.MAGIC.encode() in top:
+                _copy_backup(path, target, show)
+            else:
+                what = "not an RDB file, an AOF or a backup" if top else "empty"
+                raise DamagedFile(f"{first} is {what}")
     except OSError as error:
-        raise StorageError(f"cannot read {path}: {error.strerror}") from None
-    if is_backup:
-        _copy_backup(path, target, looked)
-    target.flush()
+        raise StorageError(f"cannot read {name}: {error.strerror}") from None
+    if len(files) == 1 and (AOF_BASE in top or (parts.is_aof and ".base." in first)):
+        reason = f"{first} is only the base of an AOF; import its whole folder to get later writes"
+        target.refuse(0, "(increments)", reason)
 
 
-def _copy_rdb(path: str, file: BinaryIO, target: Target, looked: Looked) -> None:
-    size = os.fstat(file.fileno()).st_size
-    if not _has_right_checksum(path, file, size):
-        for _ in _entries(path, file):
-            continue
+def _send(entries: Iterable[Entry], target: Target) -> None:
     libraries = []
-    for entry, place in _entries(path, file):
+    for entry in entries:
         if isinstance(entry, Library):
             libraries.append(raw(entry.code))
         elif entry.trouble:
             target.refuse(entry.database, entry.name, entry.trouble)
         else:
-            end_ms = entry.end_ms or 0
-            target.put(entry.database, entry.name, end_ms, dump_value(entry.value), True)
-        looked(place, size)
+            target.put(entry.database, entry.name, entry.end_ms or 0, entry.value)
     if libraries:
         target.put_functions(dump_libraries(libraries))
+    target.flush()
 
 
-def _entries(path: str, file: BinaryIO) -> Iterator[tuple[Entry, int]]:
-    """All that is in a file, and how far it was read then."""
+def _counted(items: Iterable[Any], total: int, show: Show) -> Iterator[Any]:
+    for done, item in enumerate(items):
+        show("writing", done, total)
+        yield item
+
+
+def _copy_rdb(name: str, path: str, target: Target, show: Show, warn: Warn) -> None:
+    with open(path, "rb") as file:
+        entries = _read_rdb(name, file, "checking", show)
+        databases = {entry.database for entry in entries if isinstance(entry, Key)}
+        tail = file.read(TOP_BYTES)
+        if tail.startswith(aof.STARTS):  # it was the preamble of an AOF
+            _copy_aof({name: path}, target, show, warn)
+        elif HARMLESS_TAIL.fullmatch(tail):
+            target.check_databases(databases)
+            _send(_read_rdb(name, file, "writing", show), target)
+        else:
+            raise DamagedFile(f"{name} is damaged: unknown data follow the end of the RDB")
+
+
+def _read_rdb(name: str, file: BinaryIO, step: str, show: Show) -> Iterator[Entry]:
+    """Yield all entries, then verify the checksum and leave `file` positioned after it."""
+    size = file.seek(0, os.SEEK_END)
     file.seek(0)
     reader = Reader(b"", file.read)
     try:
         for entry in read_file(reader):
-            yield entry, reader.place
+            show(step, reader.place, size)
+            yield entry
     except BadPayload as error:
-        raise DamagedFile(f"{path} cannot be read at offset {reader.place}: {error}") from None
-
-
-def _has_right_checksum(path: str, file: BinaryIO, size: int) -> bool:
-    """Whether it has a checksum; raises DamagedFile for a wrong one."""
-    if FIRST_VERSION <= file.read(HEAD_BYTES) < CHECKED_VERSION:
-        return False
+        raise DamagedFile(f"{name} cannot be read at offset {reader.place}: {error}") from None
     file.seek(0)
-    check, left = 0, size - CHECK_BYTES
-    while left > 0 and (piece := file.read(min(MIB, left))):
+    head = file.read(HEAD_BYTES)
+    check = crc64(head)
+    while piece := file.read(min(MIB, reader.place - file.tell())):
         check = crc64(piece, check)
-        left -= len(piece)
-    said = file.read(CHECK_BYTES)
-    if said != UNCHECKED and check.to_bytes(CHECK_BYTES, "little") != said:
-        raise DamagedFile(
-            f"{path} is damaged, cut short, or no file of Redis: its checksum is wrong"
-        )
-    return said != UNCHECKED
+    accepted = (UNCHECKED, check.to_bytes(CHECK_BYTES, "little"))
+    if head >= CHECKED_VERSION and file.read(CHECK_BYTES) not in accepted:
+        raise DamagedFile(f"{name} is damaged or truncated: its checksum is wrong")
 
 
-def _copy_backup(path: str, target: Target, looked: Looked) -> None:
-    """What clients can reach; the state of machines comes with `restore` alone."""
+def _copy_aof(files: dict[str, str], target: Target, show: Show, warn: Warn) -> None:
+    scratch = Scratch()
+    for number, (name, path) in enumerate(files.items(), 1):
+        size, scratch.database = os.path.getsize(path), 0
+        with open(path, "rb") as file:
+            if read_top(path).startswith(NAMES):
+                for entry in _read_rdb(name, file, "loading", show):
+                    scratch.load(entry)
+            try:
+                for words in aof.read_commands(file, name):
+                    scratch.run(words)
+                    show("replaying", file.tell(), size)
+            except aof.Truncated as error:
+                if number < len(files):
+                    raise
+                warn(f"{error}; it is ignored, as Redis would ignore it")
+    target.check_databases(scratch.databases())
+    _send(_counted(scratch.entries(), scratch.store.databases.count_keys(), show), target)
+
+
+def _copy_backup(path: str, target: Target, show: Show) -> None:
+    """Import keys, scripts and functions. Only `restore` brings back users and machines."""
     meta = snapshot.verify_snapshot(path)
     shift_ms = read_agreement(meta.agreement).shift_ms if meta.agreement else 0
-    database: int | str = 0
-    libraries = []
-    for done, item in enumerate(snapshot.read_items(path)):
+    stores, scripts = [], []
+    for item in snapshot.read_items(path):
         if item.code == codes.DATABASE:
-            database = item.key
+            stores.append(item.key)
         elif item.code == codes.SCRIPT:
-            target.client(0).command("SCRIPT", "LOAD", item.value)
-        elif item.code == codes.LIBRARY:
-            libraries.append(raw(item.value[0]))
-        elif isinstance(database, str):
-            if database not in (SESSIONS, ANSWERS):  # which are those of the other cluster
-                what = "users come" if database == USERS else "the state of machines comes"
-                target.refuse(0, f"({database})", f"{what} with `restore` alone")
-        elif item.code not in (codes.WATCH, codes.ABSENT):
-            key, deadline = str(item.key), item.deadline_ms or 0
-            end_ms = deadline + shift_ms if deadline > 0 else -deadline
-            try:
-                payload = dump_value(value_of(item.code, item.value), shift_ms)
-            except CommandError as error:
-                target.refuse(database, key, str(error))
-            else:
-                target.put(database, key, end_ms, payload, True)
-        looked(done, meta.keys)
-    if libraries:
-        target.put_functions(dump_libraries(libraries))
+            scripts.append(item.value)
+    target.check_databases(store for store in stores if isinstance(store, int))
+    for store in stores:
+        if isinstance(store, str) and store not in (SESSIONS, ANSWERS):  # of no use elsewhere
+            what = "users" if store == USERS else "the state of machines"
+            target.refuse(0, f"({store})", f"only `restore` brings back {what}")
+    for script in scripts:
+        target.client(0).command("SCRIPT", "LOAD", script)
+    _send(rdb_entries(_counted(snapshot.read_items(path), meta.keys, show), shift_ms), target)

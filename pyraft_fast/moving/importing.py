@@ -12,37 +12,40 @@ from typing import Final, TextIO
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.moving.connecting import (
     ADDRESS_HELP,
+    Parser,
     add_client_flags,
     client_options,
     explained,
     read_cluster,
+    read_password,
 )
+from pyraft_fast.moving.deadlines import clock_warning
 from pyraft_fast.moving.files import copy_file
 from pyraft_fast.moving.progress import Progress
 from pyraft_fast.moving.rounds import Copier, Count
-from pyraft_fast.moving.source import Source, is_url, read_url
+from pyraft_fast.moving.source import PASSWORD_VARIABLE, Source, is_url, read_url
 from pyraft_fast.moving.target import Target
 
 REFUSALS_SHOWN: Final = 1000
 PAUSE_SECONDS: Final = 1.0  # between two rounds, or as long as the last one took
 LOOK_SECONDS: Final = 0.05
 DESCRIPTION: Final = """\
-Copy keys of all types with their deadlines, and functions, into a running cluster: from a running
-Redis or Valkey, from one of its files, or from a backup. Keys with the same names are replaced, all
-others stay.
+Copy keys, their deadlines and functions into a running cluster. The source is a running Redis or
+Valkey, an RDB file, an AOF file or folder, or a backup. Files may be gzipped. Keys with the same
+name are replaced, and all other keys are kept.
 """
 EPILOG: Final = """\
   pyraft-fast import redis://10.0.0.9:6379 --to 10.0.0.1:5010
   pyraft-fast import redis://10.0.0.9:6379/0 --to 10.0.0.1:5010 --follow
-  pyraft-fast import dump.rdb --to 10.0.0.1:5010
+  pyraft-fast import dump.rdb.gz --to 10.0.0.1:5010
+  pyraft-fast import appendonlydir --to 10.0.0.1:5010
 
-With --follow it goes on with what changes, and removes what is gone. To switch, stop what writes to
-the source and press Ctrl-C: a last round follows, and then the cluster has everything.
+With --follow, the command keeps copying changes and deletions. To switch over, stop all writes to
+the source and press Ctrl-C. After one last round, the cluster has everything.
 
-What could not be taken over is listed with the reason.
+Anything that could not be imported is listed with the reason.
 
-exit status: 0 all was taken over; 1 some was not, or the last line says what went wrong; 2 flags
-that cannot be used.
+exit status: 0 everything was imported; 1 something was not, or the import failed; 2 invalid flags.
 """
 
 
@@ -50,15 +53,25 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
     """Carry out the command; returns the exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     if not is_url(args.source) and (args.follow or args.delete):
-        raise ConfigError("--follow and --delete are for a running server, not for a file")
+        raise ConfigError("--follow and --delete need a running server as the source, not a file")
     target = Target(read_cluster(args.to), client_options(args))
-    with explained(), Progress(err) as progress, target:
+    progress = Progress(err)
+
+    def warn(text: str) -> None:
+        progress.clear()
+        (err or out).write(f"warning: {text}\n")
+
+    with explained(), progress, target:
         if is_url(args.source):
-            with Source(read_url(args.source)) as source:
+            named = read_url(args.source)
+            password = named.password or read_password(args.source_password_file, PASSWORD_VARIABLE)
+            with Source(named._replace(password=password)) as source:
+                if warning := clock_warning(source, target.client(0)):
+                    warn(warning)
                 removed = _copy_server(source, target, args, progress)
         else:
             removed = 0
-            copy_file(args.source, target, lambda done, total: progress.show("", done, total))
+            copy_file(args.source, target, progress.show, warn)
         progress.clear()
         gone = f", and {removed:,} removed" if removed else ""
         out.write(f"{target.taken:,} keys were written{gone}\n")
@@ -66,7 +79,7 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
+    parser = Parser(
         prog="pyraft-fast import",
         description=DESCRIPTION,
         epilog=EPILOG,
@@ -77,14 +90,19 @@ def _parser() -> argparse.ArgumentParser:
         "source",
         metavar="SOURCE",
         help="redis://USER:PASSWORD@HOST:PORT/DB (rediss:// with TLS; all databases, if none is "
-        "named), or a file",
+        "named), a file, or a folder",
     )
     parser.add_argument("--to", required=True, metavar="ADDRESS", help=ADDRESS_HELP)
-    parser.add_argument("--follow", action="store_true", help="take over changes until Ctrl-C")
+    parser.add_argument("--follow", action="store_true", help="keep copying changes until Ctrl-C")
     parser.add_argument(
         "--delete",
         action="store_true",
-        help="remove keys of the cluster that the source does not have, in the databases it has",
+        help="remove keys that the source lacks, in the databases that it uses",
+    )
+    parser.add_argument(
+        "--source-password-file",
+        metavar="PATH",
+        help=f"a file with the source's password (default: the variable {PASSWORD_VARIABLE})",
     )
     add_client_flags(parser)
     return parser
@@ -141,7 +159,7 @@ def _round(copier: Copier, progress: Progress) -> tuple[Count, float]:
     count = copier.round()
     seconds = time.monotonic() - began
     progress.say(
-        f"{time.strftime('%H:%M:%S')}  {count.keys:,} keys looked at, {count.sent:,} written, "
+        f"{time.strftime('%H:%M:%S')}  {count.keys:,} keys checked, {count.sent:,} written, "
         f"{count.removed:,} removed in {seconds:.1f} s"
     )
     return count, seconds
@@ -152,7 +170,7 @@ def _report(target: Target, out: TextIO) -> int:
     refusals = list(target.refusals.items())
     if not refusals:
         return 0
-    out.write(f"{len(refusals):,} were not taken over:\n")
+    out.write(f"{len(refusals):,} could not be imported:\n")
     for (database, key), reason in refusals[:REFUSALS_SHOWN]:
         where = f" in database {database}" if database else ""
         out.write(f"  {key!r:.200}{where}: {reason}\n")

@@ -16,25 +16,25 @@ from typing import Final, TextIO
 
 from pyraft_fast.address import check_nid
 from pyraft_fast.errors import StartError, StorageError
+from pyraft_fast.moving.inputs import read_top, unpacked
+from pyraft_fast.rdb.files import NAMES
 from pyraft_fast.serving.process.restoring import has_log, restore
 from pyraft_fast.serving.process.startup import clean_folder, make_folder
 from pyraft_fast.storage import names
 from pyraft_fast.storage.lock import lock_folder
 
-RDB_STARTS: Final = (b"REDIS", b"VALKEY")
 DESCRIPTION: Final = """\
-Let a node that has no data yet begin a new cluster with a backup, at its next start.
+Prepare an empty node so that its next start founds a new cluster from a backup.
 """
 EPILOG: Final = """\
 One node:
   pyraft-fast restore monday.backup -i 1 --dir n1
   pyraft-fast -i 1 -a 10.0.0.1:5010 --dir n1
 
-Three nodes: do the first line on one of them, then start all three as always, each with its -e. The
-others need empty folders, and get the data from the first.
+Three nodes: run `restore` on one of them, then start all three as usual, each with its -e. The
+other two need empty folders and get the data from the first.
 
-exit status: 0 the next start begins with it; 1 nothing was changed, the last line says why; 2 flags
-that cannot be used.
+exit status: 0 the node is ready to start; 1 nothing was changed; 2 invalid flags.
 """
 
 
@@ -43,15 +43,16 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     args = _parser().parse_args(argv)
     folder, nid = args.folder, socket.gethostname() if args.nid == "HOSTNAME" else args.nid
     check_nid(nid)
-    _refuse_redis(args.file)
-    make_folder(folder)
-    lock = lock_folder(folder, nid, advice="stop it first")
-    try:
-        clean_folder(folder, nid)
-        _refuse_data(folder, nid)
-        restore(args.file, folder, nid)
-    finally:
-        os.close(lock)
+    with unpacked(args.file) as path:
+        _refuse_redis(path)
+        make_folder(folder)
+        lock = lock_folder(folder, nid, advice="stop it first")
+        try:
+            clean_folder(folder, nid)
+            _refuse_data(folder, nid)
+            restore(path, folder, nid)
+        finally:
+            os.close(lock)
     words = ["pyraft-fast", "-i", nid, "-a", "IP:PORT", "--dir", folder]
     out.write(
         f"The next start of node {nid} in {folder} begins a new cluster with {args.file}:\n"
@@ -68,21 +69,18 @@ def _parser() -> argparse.ArgumentParser:
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
     )
-    parser.add_argument("file", metavar="FILE", help="a backup, or any snapshot of a node")
+    parser.add_argument(
+        "file", metavar="FILE", help="a backup or a node's snapshot, plain or gzipped"
+    )
     parser.add_argument("-i", dest="nid", metavar="ID", required=True, help="id of the node")
     parser.add_argument("--dir", dest="folder", default=".", help="folder of the node's files")
     return parser
 
 
 def _refuse_redis(path: str) -> None:
-    try:
-        with open(path, "rb") as file:
-            top = file.read(6)
-    except OSError as error:
-        raise StorageError(f"cannot read {path}: {error.strerror}") from None
-    if top.startswith(RDB_STARTS):
+    if read_top(path).startswith(NAMES):
         raise StorageError(
-            f"{path} is a file of Redis: start the node without it, then load it with "
+            f"{path} is a Redis file: start the node without it, then load it with "
             f"pyraft-fast import {shlex.quote(path)} --to ADDRESS"
         )
 
@@ -91,7 +89,7 @@ def _refuse_data(folder: str, nid: str) -> None:
     """Raise StartError where the node has data that would be gone."""
     if has_log(folder, nid) or names.snapshots(os.listdir(folder), nid):
         raise StartError(
-            f"{folder} holds data of node {nid}, and nothing was changed. To begin anew from a "
-            "backup, stop all nodes of the cluster and move their folders away: a node with its "
-            "old data would go on with the old cluster"
+            f"{folder} holds data of node {nid}, so nothing was changed. To start over from a "
+            "backup, stop all nodes of the cluster and move their folders away. A node with its "
+            "old data would continue the old cluster"
         )

@@ -6,21 +6,20 @@ before: the checksum that DUMP gives tells. What was there then and is not any m
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast.errors import CommandError, ReplyError
 from pyraft_fast.limits import MIB
+from pyraft_fast.moving.deadlines import GONE, Deadlines
 from pyraft_fast.moving.source import Source
 from pyraft_fast.moving.target import Target
-from pyraft_fast.rdb.payload import CHECK_BYTES, FOOTER_BYTES
+from pyraft_fast.rdb.payload import CHECK_BYTES, FOOTER_BYTES, seal
 
 SCAN_COUNT: Final = 1000
 ASKED_MAX: Final = 500  # keys whose values are asked for together
 ASKED_BYTES: Final = 4 * MIB  # that these should have at most
-GONE: Final = -2  # what PTTL answers then
-SAME_MS: Final = 2000  # a deadline that is told as what is left comes out differently each time
+RESENT_BYTES_MAX: Final = 4096  # larger values are not sent again just for a new deadline
 
 
 class Count(NamedTuple):
@@ -59,6 +58,7 @@ class Copier:
 
     def __init__(self, source: Source, target: Target, looked: Callable[[int, int], None]) -> None:
         self._source = source
+        self._deadlines = Deadlines(source)
         self._target = target
         self._looked = looked
         self._seen: dict[int, Seen] = {}  # by database
@@ -70,6 +70,7 @@ class Copier:
     def round(self) -> Count:
         """Take over what is there now. Raises RaftException."""
         databases = self._databases()
+        self._target.check_databases(databases)
         total, done, removed = sum(databases.values()), 0, 0
         self._sent = 0
         for database in sorted({*databases, *self._seen}):
@@ -134,25 +135,29 @@ class Copier:
 
     def _copy(self, database: int, keys: list[str], before: Seen, now: Seen) -> None:
         """Send those keys that have changed, and note all that are there."""
-        replies = self._source.ask_all([[name, key] for key in keys for name in ("PTTL", "DUMP")])
-        nbytes = 0
-        for key, ttl, payload in zip(keys, replies, replies, strict=False):
+        ends = self._deadlines.read(keys)
+        payloads = list(self._source.ask_all([["DUMP", key] for key in keys]))
+        target, nbytes = self._target, 0
+        for key, end_ms, payload in zip(keys, ends, payloads, strict=True):
             old, old_end_ms = before.take(key)
-            if isinstance(payload, ReplyError) or isinstance(ttl, ReplyError):
-                self._target.refuse(database, key, f"the source answers {payload}")
+            if isinstance(payload, ReplyError) or isinstance(end_ms, ReplyError):
+                error = payload if isinstance(payload, ReplyError) else end_ms
+                target.refuse(database, key, f"the source answers {error}")
                 continue
-            if payload is None or ttl == GONE:  # it has ended meanwhile
+            if payload is None or end_ms == GONE:  # deleted or expired since SCAN
                 if old is not None:
                     before.note(key, old, 0)
                 continue
             nbytes += len(payload)
             check = int.from_bytes(payload[-CHECK_BYTES:], "little")
-            end_ms = int(time.time() * 1000) + ttl if ttl >= 0 else 0
             now.note(key, check, end_ms)
-            is_as_long = bool(end_ms) == bool(old_end_ms) and abs(end_ms - old_end_ms) <= SAME_MS
-            if old != check or not is_as_long:
-                self._target.put(database, key, max(ttl, 1) if end_ms else 0, payload)
-                self._sent += 1
+            has_value = old == check and (database, key) not in target.refusals
+            if has_value and end_ms == old_end_ms:
+                continue
+            self._sent += 1
+            is_renewable = has_value and len(payload) > RESENT_BYTES_MAX
+            if not (is_renewable and target.renew(database, key, end_ms)):
+                target.put_payload(database, key, end_ms, payload)
         fits = ASKED_BYTES * len(keys) // max(nbytes, 1)  # of keys as large as these
         self._asked = max(1, min(ASKED_MAX, 2 * self._asked, fits))
 
@@ -161,7 +166,7 @@ class Copier:
         (payload,) = self._source.ask_all([["FUNCTION", "DUMP"]])
         if isinstance(payload, bytes) and len(payload) > FOOTER_BYTES:
             if payload != self._functions:
-                self._target.put_functions(payload)
+                self._target.put_functions(seal([payload[:-FOOTER_BYTES]]))  # as version 10
             self._functions = payload
 
 

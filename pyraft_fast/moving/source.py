@@ -9,23 +9,28 @@ from typing import Any, Final
 from pyraft_fast._resp import ReplyParser, encode_command
 from pyraft_fast.client.addresses import Named, read_members
 from pyraft_fast.client.line import secured
-from pyraft_fast.errors import ProtocolError, ReplyError, StorageError
+from pyraft_fast.errors import ConfigError, ProtocolError, ReplyError, StorageError
 
 SCHEMES: Final = {"redis": "redis", "valkey": "redis", "rediss": "rediss", "valkeys": "rediss"}
+PASSWORD_VARIABLE: Final = "PYRAFT_FAST_SOURCE_PASSWORD"
 SILENCE_SECONDS: Final = 60.0
 REPLY_BYTES_MAX: Final = 2**31 - 1
 
 
 def is_url(text: str) -> bool:
     """Whether it names a server, not a file."""
-    scheme, has_scheme, _ = text.partition("://")
-    return bool(has_scheme) and scheme.lower() in SCHEMES
+    return "://" in text
 
 
 def read_url(text: str) -> Named:
     """Where a server is, and who asks it. Raises ConfigError."""
     scheme, _, rest = text.partition("://")
-    return read_members([f"{SCHEMES[scheme.lower()]}://{rest}"], None)
+    if scheme.lower() not in SCHEMES:
+        raise ConfigError("the source must be a file, or an address like redis://HOST:PORT")
+    named = read_members([f"{SCHEMES[scheme.lower()]}://{rest}"], None)
+    if len(named.members) > 1:
+        raise ConfigError("name one source at a time")
+    return named
 
 
 class Source:
@@ -37,7 +42,7 @@ class Source:
     def __init__(self, named: Named) -> None:
         self.place = named.members[0]
         self.database = named.database
-        self._parser = self._new_parser()
+        self._parser = ReplyParser(bulk_bytes_max=REPLY_BYTES_MAX)
         try:
             line = socket.create_connection(self.place, SILENCE_SECONDS)
             if named.context is not None:
@@ -46,11 +51,11 @@ class Source:
             raise StorageError(f"cannot connect to {self.place}: {error}") from None
         self._line = line
         if named.password:
-            self.ask("AUTH", *([named.user] if named.user else []), named.password)
-
-    @staticmethod
-    def _new_parser() -> ReplyParser:
-        return ReplyParser(bulk_bytes_max=REPLY_BYTES_MAX)
+            user = [named.user] if named.user else []
+            (reply,) = self.ask_all([["AUTH", *user, named.password]])
+            if isinstance(reply, ReplyError):  # not shown, since it may quote the command
+                line.close()
+                raise ReplyError(f"{self.place} rejected the user name or password")
 
     def __enter__(self) -> Source:
         return self
@@ -61,6 +66,11 @@ class Source:
     def ask(self, *words: Any) -> Any:
         """The answer to one command. An error is raised as ReplyError."""
         (reply,) = self.ask_all([words])
+        if isinstance(reply, ReplyError) and str(reply).startswith("NOAUTH"):
+            raise ReplyError(
+                f"{self.place} requires a password: set {PASSWORD_VARIABLE}, or use "
+                "--source-password-file"
+            )
         if isinstance(reply, ReplyError):
             raise ReplyError(f"{self.place} answers {words[0]}: {reply}")
         return reply

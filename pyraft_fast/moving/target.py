@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, Final
 
 from pyraft_fast.client.batches import Batches
-from pyraft_fast.errors import BadPayload, CommandError, RaftException
+from pyraft_fast.errors import CommandError, NoPerm, OutOfMemory, RaftException
 from pyraft_fast.limits import COMMAND_BYTES_MAX, KIB, MIB
+from pyraft_fast.moving.pieces import COUNTING, length_of, pieces_of, words_in
 from pyraft_fast.moving.progress import size_of
-from pyraft_fast.rdb.payload import restore_value
-from pyraft_fast.rdb.values import HASH, LIST, SET, SORTED_SET, Value
+from pyraft_fast.rdb.payload import VERSIONS, dump_value, is_newer, restore_value, version_of
+from pyraft_fast.rdb.values import STRING, Value
+from pyraft_fast.rdb.writing import FORMS
 
 BATCH_BYTES: Final = MIB
 BATCH_COMMANDS: Final = 1000
-ADDING: Final = {LIST: "RPUSH", SET: "SADD", HASH: "HSET", SORTED_SET: "ZADD"}
-PIECE_WORDS: Final = 1000
-ROOM_BYTES: Final = 64 * KIB  # for the other words of a command
-FUNCTIONS: Final = "(functions)"  # in place of a key
+BATCH_WORDS: Final = 20_000  # a node restores this many in 10 to 20 ms
+SMALL_BYTES: Final = KIB  # payloads up to this size are forwarded without being decoded
+WHOLE_BYTES_MAX: Final = 4 * MIB  # larger collections are sent in pieces
+PAYLOAD_BYTES_MAX: Final = COMMAND_BYTES_MAX - 64 * KIB  # leaves room for the other arguments
+FUNCTIONS: Final = "(functions)"  # stands in for a key in the list of refusals
+STAGING_SUFFIX: Final = ":pyraft-fast-import"
+STAGING_MS: Final = 3_600_000  # an interrupted import's half-built key expires after this
+BUILD_ATTEMPTS: Final = 3
 
 
 class Target:
@@ -27,7 +34,7 @@ class Target:
         self._options = options
         self._clients: dict[int, Batches] = {}
         self._waiting: list[list[Any]] = []
-        self._waiting_bytes = 0
+        self._waiting_bytes = self._waiting_words = 0
         self._database = 0  # of those that wait
         self.refusals: dict[tuple[int, str], str] = {}  # database and key, and why
         self.taken = 0
@@ -48,26 +55,64 @@ class Target:
             )
         return client
 
-    def put(self, database: int, key: str, ttl: int, payload: bytes, is_date: bool = False) -> None:
-        """Set a key to what DUMP gave, soon; `ttl` as RESTORE takes it, in milliseconds."""
-        if len(payload) + len(key) + ROOM_BYTES > COMMAND_BYTES_MAX:
-            self._put_in_pieces(database, key, ttl, payload, is_date)
-            return
-        dated = ["ABSTTL"] if is_date else []
-        self.send(database, ["RESTORE", key, ttl, payload, "REPLACE", *dated], len(payload))
+    def check_databases(self, databases: Iterable[int]) -> None:
+        """Raise RaftException unless the cluster is reachable and has all these databases."""
+        highest = max(databases, default=0)
+        try:
+            self.client(highest).batch([["PING"]])
+        except CommandError as error:
+            raise CommandError(f"cannot import into database {highest}: {error}") from None
 
-    def send(self, database: int, command: list[Any], nbytes: int = 0) -> None:
-        """Carry out a command whose second word is a key, soon, and maybe more than once."""
+    def put(self, database: int, key: str, end_ms: int, value: Value) -> None:
+        """Queue a key. `end_ms` is its deadline in epoch milliseconds, or 0 for none."""
+        words = words_in(value)
+        if words <= BATCH_WORDS:
+            payload = dump_value(value)
+            if value[0] == STRING or len(payload) <= WHOLE_BYTES_MAX:
+                self._restore(database, key, end_ms, payload, words)
+                return
+        self._put_in_pieces(database, key, end_ms, value)
+
+    def put_payload(self, database: int, key: str, end_ms: int, payload: bytes) -> None:
+        """Like `put`, for a reply of DUMP. Newer formats are converted for older nodes."""
+        is_string = payload[0] == FORMS[STRING]
+        if version_of(payload) not in VERSIONS:
+            self.refuse(database, key, f"RDB version {version_of(payload)} is not supported")
+        elif (is_string or len(payload) <= SMALL_BYTES) and not is_newer(payload):
+            self._restore(database, key, end_ms, payload, 1 if is_string else len(payload) // 2)
+        else:
+            try:
+                value = restore_value(payload)
+            except CommandError as error:
+                self.refuse(database, key, str(error))
+            else:
+                self.put(database, key, end_ms, value)
+
+    def _restore(self, database: int, key: str, end_ms: int, payload: bytes, words: int) -> None:
+        if len(payload) + len(key) > PAYLOAD_BYTES_MAX:
+            self.refuse(database, key, f"a string of {size_of(len(payload))} is too large")
+            return
+        self.send(database, ["RESTORE", key, end_ms, payload, "REPLACE", "ABSTTL"])
+        self._waiting_bytes += len(payload)
+        self._waiting_words += words
+
+    def renew(self, database: int, key: str, end_ms: int) -> bool:
+        """Change a key's deadline. Returns False if that failed, say because the key expired."""
+        command = ["PEXPIREAT", key, end_ms] if end_ms else ["PERSIST", key]
+        return self.client(database).batch([command]) == [1]
+
+    def send(self, database: int, command: list[Any]) -> None:
+        """Queue an idempotent command whose first argument is a key."""
         is_full = len(self._waiting) >= BATCH_COMMANDS or self._waiting_bytes >= BATCH_BYTES
-        if is_full or database != self._database:
+        if is_full or self._waiting_words >= BATCH_WORDS or database != self._database:
             self.flush()
         self._database = database
         self._waiting.append(command)
-        self._waiting_bytes += nbytes
 
     def flush(self) -> None:
         """Send what waits. Raises RaftException where no member takes it."""
-        waiting, self._waiting, self._waiting_bytes = self._waiting, [], 0
+        waiting, self._waiting = self._waiting, []
+        self._waiting_bytes = self._waiting_words = 0
         if not waiting:
             return
         answers = self.client(self._database).batch(waiting)
@@ -93,44 +138,41 @@ class Target:
         except CommandError as error:
             self.refuse(0, FUNCTIONS, str(error))
 
-    def _put_in_pieces(
-        self, database: int, key: str, ttl: int, payload: bytes, is_date: bool
-    ) -> None:
-        """What has no room in one command comes as its elements: each piece once, and in order."""
-        try:
-            value = restore_value(payload)
-            if value[0] not in ADDING:
-                raise CommandError(f"it has {size_of(len(payload))} in one piece")
-        except (BadPayload, CommandError) as error:
-            self.refuse(database, key, str(error))
-            return
+    def _put_in_pieces(self, database: int, key: str, end_ms: int, value: Value) -> None:
+        """Build a value under a staging key and rename it, so that readers never see half of it."""
         self.flush()
-        client = self.client(database)
-        client.command("DEL", key)
-        for piece in pieces_of(value):
-            client.command(ADDING[value[0]], key, *piece)
-        if ttl:
-            client.command("PEXPIREAT" if is_date else "PEXPIRE", key, ttl)
-        self._took(database, key)
+        client, staging = self.client(database), key + STAGING_SUFFIX
+        try:
+            if not any(_build(client, staging, value) for _ in range(BUILD_ATTEMPTS)):
+                raise CommandError("the cluster did not keep all of its elements")
+            client.command(*(("PEXPIREAT", staging, end_ms) if end_ms else ("PERSIST", staging)))
+            try:
+                client.command("RENAME", staging, key)
+            except CommandError:
+                if not end_ms:
+                    raise
+                client.command("DEL", key)  # the deadline has already passed
+        except (CommandError, NoPerm, OutOfMemory) as error:
+            client.batch([["DEL", staging]])
+            self.refuse(database, key, str(error))
+        else:
+            self._took(database, key)
 
 
-def pieces_of(value: Value) -> list[list[Any]]:
-    """The words behind the key that add a collection, some at a time."""
-    kind, plain = value
-    words = plain
-    if kind == HASH:
-        words = [word for pair in plain.items() for word in pair]
-    elif kind == SORTED_SET:
-        words = list(plain)
-        words[::2], words[1::2] = plain[1::2], plain[::2]  # ZADD wants the score first
-    pieces: list[list[Any]] = [[]]
-    nbytes = 0
-    step = 2 if kind in (HASH, SORTED_SET) else 1
-    for at in range(0, len(words), step):
-        if len(pieces[-1]) >= PIECE_WORDS or nbytes >= BATCH_BYTES:
-            pieces.append([])
-            nbytes = 0
-        element = words[at : at + step]
-        pieces[-1] += element
-        nbytes += sum(len(str(word)) for word in element)
-    return pieces
+def _build(client: Batches, key: str, value: Value) -> bool:
+    """Send a value in pieces, and return whether all its elements arrived.
+
+    A single command runs exactly once, but a leader change can repeat or reorder part of a batch.
+    XADD rejects both, so a repeat does no harm and a reordering shows in the length.
+    """
+    client.command("DEL", key)
+    for number, commands in enumerate(pieces_of(key, value)):
+        if len(commands) == 1:
+            client.command(*commands[0])
+        else:
+            for reply in client.batch(commands):
+                if isinstance(reply, RaftException) and "equal or smaller" not in str(reply):
+                    raise reply
+        if number == 0:
+            client.command("PEXPIRE", key, STAGING_MS)
+    return bool(client.command(COUNTING[value[0]], key) == length_of(value))

@@ -8,17 +8,20 @@ form, key, value
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple, TypeAlias
 
+from pyraft_fast._rdb import crc64, encode_elements
 from pyraft_fast.errors import BadPayload
 from pyraft_fast.rdb.payload import CHECK_BYTES as CHECK_BYTES
-from pyraft_fast.rdb.payload import FUNCTION, VERSIONS
+from pyraft_fast.rdb.payload import FUNCTION, KEY_METADATA, VERSION, VERSIONS
 from pyraft_fast.rdb.reader import Reader
-from pyraft_fast.rdb.values import Value, read_value, skip_module
+from pyraft_fast.rdb.values import Value, read_template, read_value, skip_key_metadata, skip_module
+from pyraft_fast.rdb.writing import length, write_value
 
 NAMES: Final = (b"REDIS", b"VALKEY")
 HEAD_BYTES: Final = 9
+TEMPLATE: Final = 0xF2  # the lowest opcode; smaller bytes are value types
 SLOT_INFO, MODULE, IDLE, FREQUENCY, ABOUT, SIZES = 0xF4, 0xF7, 0xF8, 0xF9, 0xFA, 0xFB
 END_MS, END_SECONDS, DATABASE, END = 0xFC, 0xFD, 0xFE, 0xFF
 
@@ -44,7 +47,8 @@ Entry: TypeAlias = Key | Library
 
 def read_file(reader: Reader) -> Iterator[Entry]:
     """All that is in a file. Raises BadPayload where it is damaged, or of a newer release."""
-    _check_head(reader.take(HEAD_BYTES))
+    head = reader.take(HEAD_BYTES)
+    _check_head(head)
     database, end_ms = 0, None
     while (mark := reader.byte()) != END:
         reader.begin()
@@ -56,7 +60,11 @@ def read_file(reader: Reader) -> Iterator[Entry]:
             end_ms = reader.number(4) * 1000
         elif mark == FUNCTION:
             yield Library(reader.text())
-        elif mark < SLOT_INFO:
+        elif mark == TEMPLATE:
+            read_template(reader)
+        elif mark == KEY_METADATA and head.startswith(b"REDIS"):  # Valkey uses it otherwise
+            skip_key_metadata(reader)
+        elif mark < TEMPLATE:
             name = reader.text()
             value = read_value(reader, mark)
             yield Key(database, name, end_ms, value, reader.trouble)
@@ -65,13 +73,39 @@ def read_file(reader: Reader) -> Iterator[Entry]:
             _skip(reader, mark)
 
 
+def write_file(entries: Iterable[Entry]) -> Iterator[bytes]:
+    """Yield the pieces of an RDB file that Redis 7.0 and later can load."""
+    check = 0
+    for piece in _body(entries):
+        check = crc64(piece, check)
+        yield piece
+    yield check.to_bytes(CHECK_BYTES, "little")
+
+
+def _body(entries: Iterable[Entry]) -> Iterator[bytes]:
+    yield b"REDIS%04d" % VERSION
+    database = None
+    for entry in entries:
+        if isinstance(entry, Library):
+            yield bytes((FUNCTION,)) + encode_elements([entry.code])
+            continue
+        if entry.database != database:
+            database = entry.database
+            yield bytes((DATABASE,)) + length(database)
+        if entry.end_ms is not None:
+            yield bytes((END_MS,)) + entry.end_ms.to_bytes(8, "little")
+        value = write_value(entry.value)
+        yield value[:1] + encode_elements([entry.name]) + value[1:]
+    yield bytes((END,))
+
+
 def _check_head(head: bytes) -> None:
     name = next((name for name in NAMES if head.startswith(name)), None)
     digits = head[len(name or b"") :]
     if name is None or not digits.isdigit():
-        raise BadPayload("it does not begin like a file of Redis or Valkey")
+        raise BadPayload("it does not begin like an RDB file")
     if int(digits) not in VERSIONS:
-        raise BadPayload(f"version {int(digits)} of its format is not known here")
+        raise BadPayload(f"RDB version {int(digits)} is not supported")
 
 
 def _skip(reader: Reader, mark: int) -> None:
@@ -87,4 +121,4 @@ def _skip(reader: Reader, mark: int) -> None:
         for _ in range({IDLE: 1, SIZES: 2, SLOT_INFO: 3}[mark]):
             reader.length()
     else:
-        raise BadPayload(f"it has the unknown mark {mark}")
+        raise BadPayload(f"it has the unknown opcode {mark}")

@@ -14,19 +14,24 @@ from pyraft_fast._rdb import crc64
 from pyraft_fast.errors import BadPayload, CommandError
 from pyraft_fast.limits import LIBRARIES_BYTES_MAX
 from pyraft_fast.rdb.reader import Reader
-from pyraft_fast.rdb.values import Value, read_value
+from pyraft_fast.rdb.values import Value, read_value, skip_key_metadata
 from pyraft_fast.rdb.writing import length, write_value
 
+KEY_METADATA: Final = 0xF3
 FUNCTION: Final = 0xF5
 VERSION: Final = 10  # of Redis 7.0
-VERSIONS: Final = frozenset({*range(1, 14), 80})  # that can be read; 80 is Valkey 9
+VERSIONS: Final = frozenset({*range(1, 16), 80})  # that can be read; 80 is Valkey 9
+# Nodes of release 147e794 reject these versions, and every type above OLDER_TYPE_MAX.
+NEWER_VERSIONS: Final = (14, 15)
+OLDER_TYPE_MAX: Final = 25
+WRONG_FOOTER: Final = "DUMP payload version or checksum are wrong"
 CHECK_BYTES: Final = 8
 FOOTER_BYTES: Final = 2 + CHECK_BYTES
 
 
 def dump_value(value: Value, shift_ms: int = 0) -> bytes:
     """The payload of a value."""
-    return _sealed(write_value(value, shift_ms))
+    return seal([write_value(value, shift_ms)])
 
 
 def restore_value(data: bytes, shift_ms: int = 0) -> Value:
@@ -36,7 +41,11 @@ def restore_value(data: bytes, shift_ms: int = 0) -> Value:
     or the value has no place here.
     """
     reader = Reader(_opened(data))
-    value = read_value(reader, reader.byte(), shift_ms)
+    form = reader.byte()
+    if form == KEY_METADATA:
+        skip_key_metadata(reader)
+        form = reader.byte()
+    value = read_value(reader, form, shift_ms)
     if reader.trouble:
         raise CommandError(f"Bad data format: {reader.trouble}")
     if not reader.is_over:
@@ -46,13 +55,15 @@ def restore_value(data: bytes, shift_ms: int = 0) -> Value:
 
 def dump_libraries(codes: Iterable[bytes]) -> bytes:
     """The payload of these libraries."""
-    return _sealed(b"".join(bytes((FUNCTION,)) + length(len(code)) + code for code in codes))
+    return seal([bytes((FUNCTION,)) + length(len(code)) + code for code in codes])
 
 
-def restore_libraries(data: bytes) -> list[bytes]:
+def restore_libraries(data: bytes, accepts_newer: bool = False) -> list[bytes]:
     """The code of each library. Raises CommandError."""
     if len(data) > 2 * LIBRARIES_BYTES_MAX:
         raise CommandError(f"the payload has more than {2 * LIBRARIES_BYTES_MAX:,} bytes")
+    if not accepts_newer and version_of(data) in NEWER_VERSIONS:
+        raise CommandError(WRONG_FOOTER)
     reader = Reader(_opened(data))
     reader.room_bytes = LIBRARIES_BYTES_MAX
     codes = []
@@ -68,16 +79,39 @@ def restore_libraries(data: bytes) -> list[bytes]:
     return codes
 
 
-def _sealed(data: bytes) -> bytes:
-    data += VERSION.to_bytes(2, "little")
-    return data + crc64(data).to_bytes(8, "little")
+def seal(pieces: list[bytes]) -> bytes:
+    """Join the pieces of a payload, and append the version and the checksum."""
+    pieces = [*pieces, VERSION.to_bytes(2, "little")]
+    check = 0
+    for piece in pieces:
+        check = crc64(piece, check)
+    return b"".join([*pieces, check.to_bytes(CHECK_BYTES, "little")])
+
+
+def version_of(data: bytes) -> int:
+    """Return a payload's RDB version, or 0 if it is too short to have one."""
+    if len(data) <= FOOTER_BYTES:
+        return 0
+    return int.from_bytes(data[-FOOTER_BYTES:-CHECK_BYTES], "little")
+
+
+def is_newer(data: bytes) -> bool:
+    """Whether a value uses a version or type that release 147e794 cannot read."""
+    return version_of(data) in NEWER_VERSIONS or (bool(data) and data[0] > OLDER_TYPE_MAX)
+
+
+def refuse_newer(data: bytes) -> None:
+    """Raise the error that release 147e794 raises, if it cannot read this value."""
+    if version_of(data) in NEWER_VERSIONS:
+        raise CommandError(WRONG_FOOTER)
+    if is_newer(data):
+        _opened(data)
+        raise BadPayload(f"a value has the unknown type {data[0]}")
 
 
 def _opened(data: bytes) -> bytes:
-    """What stands before version and checksum. Raises CommandError."""
-    size = len(data) - FOOTER_BYTES
-    check = int.from_bytes(data[-8:], "little")
-    version = int.from_bytes(data[size : size + 2], "little") if size > 0 else 0
-    if version not in VERSIONS or crc64(data[:-8]) != check:
-        raise CommandError("DUMP payload version or checksum are wrong")
-    return data[:size]
+    """Verify the footer and return the bytes before it. Raises CommandError."""
+    check = int.from_bytes(data[-CHECK_BYTES:], "little")
+    if version_of(data) not in VERSIONS or crc64(data[:-CHECK_BYTES]) != check:
+        raise CommandError(WRONG_FOOTER)
+    return data[:-FOOTER_BYTES]

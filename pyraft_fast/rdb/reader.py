@@ -33,6 +33,7 @@ class Reader:
         self._at = 0
         self._more = more
         self._before = 0  # bytes of the file in front of `_data`
+        self.templates: dict[str, list[str]] = {}  # field names that hashes share, by template id
         self.trouble = ""
         self.room_bytes = VALUE_BYTES_MAX  # that all texts of the value may still have
 
@@ -58,7 +59,7 @@ class Reader:
     def _fill(self, size: int) -> bool:
         """See to it that there are so many bytes; whether there are."""
         while self._more is not None and len(self._data) - self._at < size:
-            piece = self._more(PIECE_BYTES)
+            piece = self._more(max(PIECE_BYTES, size - len(self._data) + self._at))
             if not piece:
                 self._more = None
                 break

@@ -15,7 +15,7 @@ import struct
 from typing import Any, Final
 
 from pyraft_fast.errors import BadPayload
-from pyraft_fast.rdb.packed import END, length_bytes, listpack
+from pyraft_fast.rdb.packed import listpack
 from pyraft_fast.rdb.reader import Reader
 
 DELETED, SAME_FIELDS = 1, 2  # flags of an entry
@@ -24,6 +24,7 @@ BLOCK_ENTRIES: Final = 100  # stream-node-max-entries
 BLOCK_BYTES: Final = 4096  # and stream-node-max-bytes
 ENTRY_BYTES: Final = 8  # that an entry costs there beside its words, and each of them
 WORD_BYTES: Final = 2
+NOBODY: Final = ""  # the consumer that gets entries released by XNACK; XPENDING shows it in Redis
 UNKNOWN: Final = -1  # how much a group has read
 COUNT_MAX: Final = 2**63 - 1  # of entries: there is room for more
 TIME_MS_MAX: Final = 2**62  # before and behind 1970: any clock may be taken from it
@@ -48,9 +49,6 @@ def _read_time(reader: Reader, shift_ms: int) -> int:
     return ms - shift_ms
 
 
-# Reading
-
-
 def read_stream(reader: Reader, version: int, shift_ms: int) -> list[Any]:
     """The plain form of a stream, with times by the log's clock. Raises BadPayload."""
     blocks: list[list[Any]] = []
@@ -68,31 +66,50 @@ def read_stream(reader: Reader, version: int, shift_ms: int) -> list[Any]:
         _ = reader.length(), reader.length()  # the first id, which follows from the entries
         deleted, added = (reader.length(), reader.length()), _read_count(reader)
     groups = [_read_group(reader, version, shift_ms) for _ in range(reader.length())]
-    if not reader.trouble and size != sum(map(_count, blocks)):
+    if version >= 4:
+        _skip_producers(reader)
+    if not reader.trouble and size != sum(map(count_entries, blocks)):
         raise BadPayload("a stream has another length than it says")
     room, room_bytes = _room(blocks[-1]) if blocks else (0, 0)
     return [[*last, *deleted, added, room, room_bytes, 0], groups, *blocks]
 
 
-def _entries(block: list[Any]) -> list[list[Any]]:
-    """The entries of a block: two numbers for the id, then fields and values."""
-    found, at = [], 0
+def _skip_producers(reader: Reader) -> None:
+    """Skip the recent message ids by which XADD IDMP (Redis 8.6) recognises duplicates."""
+    _ = reader.length(), reader.length()  # how long and how many ids are kept
+    for _producer in range(reader.length()):
+        reader.blob()
+        for _message in range(reader.length()):
+            reader.blob()
+            _ = reader.length(), reader.length()
+    _ = reader.length(), reader.length()  # statistics
+
+
+def entries_of(block: list[Any]) -> list[tuple[Any, ...]]:
+    """Split a flat block into entries of the form (ms << 64 | sequence, field, value, ...)."""
+    found: list[tuple[Any, ...]] = []
+    at = 0
     while at < len(block):
         end = at + 3 + block[at + 2]
-        found.append([*block[at : at + 2], *block[at + 3 : end]])
+        found.append((block[at] << 64 | block[at + 1], *block[at + 3 : end]))
         at = end
     return found
 
 
-def _count(block: list[Any]) -> int:
-    return len(_entries(block))
+def count_entries(block: list[Any]) -> int:
+    """Count the entries in a flat block."""
+    count = at = 0
+    while at < len(block):
+        at += 3 + block[at + 2]
+        count += 1
+    return count
 
 
 def _room(block: list[Any]) -> tuple[int, int]:
     """How many entries and bytes the last block may still take."""
-    entries = _entries(block)
+    entries = entries_of(block)
     nbytes = sum(
-        ENTRY_BYTES + sum(WORD_BYTES + len(word) for word in entry[2:]) for entry in entries
+        ENTRY_BYTES + sum(WORD_BYTES + len(word) for word in entry[1:]) for entry in entries
     )
     room, room_bytes = BLOCK_ENTRIES - len(entries), BLOCK_BYTES - nbytes
     return (room, room_bytes) if room > 0 and room_bytes > 0 else (0, 0)
@@ -141,97 +158,33 @@ def _read_group(reader: Reader, version: int, shift_ms: int) -> list[Any]:
         entry_id = _id(reader.take(16))
         given[entry_id] = _read_time(reader, shift_ms), _read_count(reader)
     consumers: list[Any] = []
-    pending: list[tuple[tuple[int, int], list[int]]] = []
+    pending: list[list[int]] = []
     for place in range(reader.length()):
         consumers += (reader.text(), _read_time(reader, shift_ms))
         if version >= 3:
             reader.number(8)  # when it last got something, which nobody asks for here
-        for _ in range(reader.length()):
-            entry_id = _id(reader.take(16))
-            if entry_id not in given:
-                raise BadPayload("a consumer has an entry that its group does not know")
-            pending.append((entry_id, [*entry_id, place, *given.pop(entry_id)]))
+        pending += _read_pending(reader, given, place)
+    if version >= 5:
+        names = consumers[::2]
+        owner = names.index(NOBODY) if NOBODY in names else len(names)
+        released = _read_pending(reader, given, owner)
+        if released and NOBODY not in names:
+            consumers += (NOBODY, -shift_ms)
+        pending += released
     if given:
         raise BadPayload("a group has an entry that no consumer has")
-    flat = [part for _, parts in sorted(pending) for part in parts]
+    flat = [part for parts in sorted(pending) for part in parts]
     return [name, *last, read, consumers, flat]
 
 
-# Writing
-
-
-def write_stream(plain: list[Any], shift_ms: int) -> list[Any]:
-    """The parts of a stream in Redis 7.0's form: a number for a length, a str for a text, a tuple
-    of one `bytes` for what stands as it is, and `bytes` for a text of these.
-    """
-    state, groups, *blocks = plain
-    packed = [_write_block(_entries(block)) for block in blocks]
-    parts: list[Any] = [len(packed), *(part for pair in packed for part in pair)]
-    first = blocks[0][:2] if blocks else [0, 0]
-    last_ms, last_sequence, deleted_ms, deleted_sequence, added = state[:5]
-    parts += (sum(map(_count, blocks)), last_ms, last_sequence, *first)
-    parts += (deleted_ms, deleted_sequence, added, len(groups))
-    for name, ms, sequence, read, consumers, pending in groups:
-        parts += (name, ms, sequence, read if read >= 0 else SEQUENCE_MAX, len(pending) // 5)
-        mine: list[list[bytes]] = [[] for _ in consumers[::2]]
-        for at in range(0, len(pending), 5):
-            ms, sequence, place, time_ms, count = pending[at : at + 5]
-            entry_id = struct.pack(">QQ", ms, sequence)
-            mine[place].append(entry_id)
-            parts += ((entry_id + _time(time_ms + shift_ms),), count)
-        parts.append(len(mine))
-        for place, ids in enumerate(mine):
-            seen = _time(consumers[2 * place + 1] + shift_ms)
-            parts += (consumers[2 * place], (seen,), len(ids), (b"".join(ids),))
-    return parts
-
-
-def _time(ms: int) -> bytes:
-    return ms.to_bytes(8, "little", signed=True)
-
-
-def _write_block(entries: list[list[Any]]) -> tuple[bytes, bytes]:
-    """A block's first id, and its entries as a listpack."""
-    ms, sequence, *words = entries[0]
-    fields = words[::2]
-    parts: list[Any] = [len(entries), 0, len(fields), *fields, 0]
-    for entry_ms, entry_sequence, *words in entries:
-        names, values = words[::2], words[1::2]
-        is_same = names == fields
-        head = SAME_FIELDS if is_same else 0, entry_ms - ms, entry_sequence - sequence
-        body = values if is_same else [len(names), *words]
-        parts += (*head, *body, len(head) + len(body))
-    return struct.pack(">QQ", ms, sequence), _listpack(parts)
-
-
-def _listpack(parts: list[Any]) -> bytes:
-    """A listpack of these numbers and texts."""
-    out = bytearray()
-    for part in parts:
-        element = _number(part) if type(part) is int else _text(part)
-        size = length_bytes(len(element))
-        out += element
-        shown = [len(element) >> 7 * place & 0x7F for place in reversed(range(size))]
-        out += bytes([shown[0], *(digits | 0x80 for digits in shown[1:])])
-    count = min(len(parts), 0xFFFF)
-    return struct.pack("<IH", 7 + len(out), count) + bytes(out) + bytes([END])
-
-
-def _number(value: int) -> bytes:
-    if 0 <= value < 128:
-        return bytes([value])
-    if value >= 2**63:  # how far a sequence number is behind another, in 64 bits
-        value -= 2**64
-    elif value < -(2**63):
-        value += 2**64
-    return b"\xf4" + value.to_bytes(8, "little", signed=True)
-
-
-def _text(value: Any) -> bytes:
-    data = str(value).encode("utf-8", "surrogateescape")
-    size = len(data)
-    if size < 64:
-        return bytes([0x80 | size]) + data
-    if size < 4096:
-        return bytes([0xE0 | size >> 8, size & 0xFF]) + data
-    return b"\xf0" + size.to_bytes(4, "little") + data
+def _read_pending(
+    reader: Reader, given: dict[tuple[int, int], tuple[int, int]], consumer: int
+) -> list[list[int]]:
+    """Read one consumer's pending ids, and move their time and count out of `given`."""
+    found = []
+    for _ in range(reader.length()):
+        entry_id = _id(reader.take(16))
+        if entry_id not in given:
+            raise BadPayload("a consumer has an entry that its group does not know")
+        found.append([*entry_id, consumer, *given.pop(entry_id)])
+    return found

@@ -33,7 +33,7 @@ def read_value(reader: Reader, form: int, shift_ms: int = 0) -> Value:
         return STREAM, read_stream(reader, _STREAMS[form], shift_ms)
     known = _FORMS.get(form)
     if known is None:
-        raise BadPayload(f"a value has the unknown form {form}")
+        raise BadPayload(f"a value has the unknown type {form}")
     kind, read = known
     plain = read(reader)
     if kind in (SET, SORTED_SET, HASH):
@@ -157,6 +157,54 @@ def _packed_ending_hash(reader: Reader) -> list[str]:
     return [part for at, part in enumerate(parts) if at % 3 < 2]
 
 
+def _inline_fields(reader: Reader) -> list[str]:
+    """Read the field names of a template hash in a DUMP payload."""
+    return _texts(reader) if reader.length() else listpack(reader.blob())
+
+
+def _template(reader: Reader, number: str) -> list[str]:
+    if number not in reader.templates:
+        raise BadPayload("a hash refers to an unknown template")
+    return reader.templates[number]
+
+
+def _template_hash(reader: Reader, fields: list[str]) -> list[str]:
+    """Read one value for each field of a template."""
+    return [word for field in fields for word in (field, reader.text())]
+
+
+def _packed_template_hash(reader: Reader, fields: list[str] | None) -> list[str]:
+    """Read a listpack with a template id and the values. Without `fields`, look up that id."""
+    parts = listpack(reader.blob())
+    if not parts:
+        return []
+    names = _template(reader, parts[0]) if fields is None else fields
+    if len(parts) != len(names) + 1:
+        raise BadPayload("a hash does not match its template")
+    return [word for at, name in enumerate(names) for word in (name, parts[at + 1])]
+
+
+def read_template(reader: Reader) -> None:
+    """Read a hash template, which later keys in the file refer to."""
+    number = str(reader.length())
+    reader.templates[number] = _texts(reader)
+
+
+def _array(reader: Reader) -> str:
+    """Skip an array: a count, an optional cursor, then each element's index, tag and value."""
+    reader.note("it is an array, a type that is not supported")
+    count = reader.length()
+    if reader.length():
+        reader.length()
+    for _ in range(count):
+        reader.length()
+        if reader.length() in (1, 2):  # an integer or a double
+            reader.take(8)
+        else:
+            reader.blob()
+    return ""
+
+
 def _module(reader: Reader) -> str:
     skip_module(reader)
     reader.note(MODULE)
@@ -166,6 +214,17 @@ def _module(reader: Reader) -> str:
 def skip_module(reader: Reader) -> None:
     """Pass over what a module wrote: its number, then parts that each say how long they are."""
     reader.length()
+    _skip_module_parts(reader)
+
+
+def skip_key_metadata(reader: Reader) -> None:
+    """Skip the metadata that modules have attached to the next key."""
+    for _ in range(reader.length()):
+        reader.take(4)
+        _skip_module_parts(reader)
+
+
+def _skip_module_parts(reader: Reader) -> None:
     while part := reader.length():
         if part in (1, 2):
             reader.length()
@@ -177,7 +236,7 @@ def skip_module(reader: Reader) -> None:
             raise BadPayload("what a module wrote has an unknown part")
 
 
-_STREAMS: Final = {15: 1, 19: 2, 21: 3}  # the version of each form
+_STREAMS: Final = {15: 1, 19: 2, 21: 3, 26: 4, 27: 5}  # the version of each form
 _FORMS: Final[dict[int, tuple[str, Callable[[Reader], Any]]]] = {
     0: (STRING, _text),
     1: (LIST, _texts),
@@ -199,4 +258,10 @@ _FORMS: Final[dict[int, tuple[str, Callable[[Reader], Any]]]] = {
     22: (HASH, _hash_of_valkey),  # of Valkey 9; no release of Redis writes this number
     24: (HASH, _ending_hash),  # of Redis 7.4, as the next one
     25: (HASH, _packed_ending_hash),
+    28: (STRING, _array),  # Redis 8.8
+    # Redis 8.10: 29 and 31 occur in DUMP payloads, 30 and 32 in files.
+    29: (HASH, lambda reader: _packed_template_hash(reader, _inline_fields(reader))),
+    30: (HASH, lambda reader: _packed_template_hash(reader, None)),
+    31: (HASH, lambda reader: _template_hash(reader, _inline_fields(reader))),
+    32: (HASH, lambda reader: _template_hash(reader, _template(reader, str(reader.length())))),
 }

@@ -6,57 +6,60 @@ Redis gives them the form that its own settings ask for when it reads them.
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable
+from itertools import chain
 from typing import Any, Final
 
-from pyraft_fast.rdb.streams import write_stream
+from pyraft_fast._rdb import encode_elements, encode_stream_node
+from pyraft_fast.rdb.streams import SEQUENCE_MAX, entries_of
 from pyraft_fast.rdb.values import HASH, LIST, SET, SORTED_SET, STREAM, STRING, Value
 
 FORMS: Final = {STRING: 0, LIST: 1, SET: 2, HASH: 4, SORTED_SET: 5, STREAM: 19}
 
 
 def write_value(value: Value, shift_ms: int = 0) -> bytes:
-    """The number of its form, and the value; see `read_value`."""
+    """Encode a value with its type byte in front; the reverse of `read_value`."""
     kind, plain = value
-    out = bytearray([FORMS[kind]])
+    if kind == STREAM:
+        blocks = [entries_of(block) for block in plain[2:]]
+        return b"".join(write_stream(plain[:2], blocks, shift_ms))
+    form = bytes((FORMS[kind],))
     if kind == STRING:
-        put_text(out, plain)
-    elif kind == HASH:
-        out += length(len(plain))
-        for field, text in plain.items():
-            put_text(out, field)
-            put_text(out, text)
-    elif kind == SORTED_SET:
-        out += length(len(plain) // 2)
-        for at in range(0, len(plain), 2):
-            put_text(out, plain[at])
-            out += struct.pack("<d", plain[at + 1])
-    elif kind == STREAM:
-        _put_parts(out, write_stream(plain, shift_ms))
-    else:
-        out += length(len(plain))
-        for text in plain:
-            put_text(out, text)
-    return bytes(out)
+        return form + encode_elements([plain])
+    count = len(plain) // 2 if kind == SORTED_SET else len(plain)
+    elements = chain.from_iterable(plain.items()) if kind == HASH else plain
+    return form + length(count) + encode_elements(elements)
 
 
-def _put_parts(out: bytearray, parts: Iterable[Any]) -> None:
-    for part in parts:
-        if type(part) is int:
-            out += length(part)
-        elif type(part) is tuple:
-            out += part[0]
-        elif type(part) is bytes:
-            out += length(len(part)) + part
-        else:
-            put_text(out, part)
+def write_stream(head: list[Any], blocks: list[list[Any]], shift_ms: int) -> list[bytes]:
+    """Encode a stream as pieces to be joined.
+
+    `head` is the `[state, groups]` of its plain form. `blocks` holds the entries as they are in
+    memory, so that DUMP need not copy them.
+    """
+    state, groups = head
+    first = divmod(blocks[0][0][0], SEQUENCE_MAX + 1) if blocks else (0, 0)
+    counters = [sum(map(len, blocks)), *state[:2], *first, *state[2:5], len(groups)]
+    pieces = [bytes((FORMS[STREAM],)), length(len(blocks))]
+    pieces += [encode_stream_node(block) for block in blocks]
+    pieces += [length(number) for number in counters]
+    return pieces + [_write_group(group, shift_ms) for group in groups]
 
 
-def put_text(out: bytearray, text: str) -> None:
-    """Add a text."""
-    data = text.encode("utf-8", "surrogateescape")
-    out += length(len(data))
-    out += data
+def _write_group(group: list[Any], shift_ms: int) -> bytes:
+    name, ms, sequence, read, consumers, pending = group
+    pieces = [encode_elements([name]), length(ms), length(sequence)]
+    pieces += [length(read if read >= 0 else SEQUENCE_MAX), length(len(pending) // 5)]
+    owned: list[list[bytes]] = [[] for _ in consumers[::2]]
+    for at in range(0, len(pending), 5):
+        ms, sequence, place, time_ms, count = pending[at : at + 5]
+        entry_id = struct.pack(">QQ", ms, sequence)
+        owned[place].append(entry_id)
+        pieces += [entry_id, struct.pack("<q", time_ms + shift_ms), length(count)]
+    pieces.append(length(len(owned)))
+    for number, ids in enumerate(owned):
+        seen = struct.pack("<q", consumers[2 * number + 1] + shift_ms)
+        pieces += [encode_elements([consumers[2 * number]]), seen, length(len(ids)), *ids]
+    return b"".join(pieces)
 
 
 def length(size: int) -> bytes:

@@ -18,7 +18,7 @@ from pyraft_fast.rdb.writing import FORMS, write_value
 from tests.fuzz.command import run
 from tests.twins import rdb_twin
 
-FORMS_READ = (*range(6), 7, *range(9, 26))
+FORMS_READ = (*range(6), 7, *range(9, 33))
 ODD = (0, 1, 0x20, 0x40, 0x80, 0x81, 0xC0, 0xC3, 0xE0, 0xF0, 0xF4, 0xFE, 0xFF)
 
 
@@ -42,7 +42,25 @@ def difference(dice: Random) -> str:
             found = None
         if found != (wanted if wanted is not None and size == len(wanted) else None):
             return f"unpack {data!r} to {size}: {found!r}, not {wanted!r}"
-    return damaged(dice, data)
+    return encoded(dice) or damaged(dice, data)
+
+
+def encoded(dice: Random) -> str:
+    """Scripts can store what DUMP returns, so its bytes must never differ from the twin's."""
+
+    def word() -> str:
+        size = dice.choice((0, 1, 63, 64, 125, 126, 4095, 4096, 16377, 16378, 16384))
+        return dice.choice("aa\u00fc\udcff") * size if dice.random() < 0.2 else "f"
+
+    halves = (0, 1, 127, 128, 2**63, 2**64 - 1)
+    ids = [dice.choice(halves) << 64 | dice.choice(halves) for _ in range(dice.randint(1, 3))]
+    block = [(one, *(word() for _ in range(dice.choice((2, 4))))) for one in ids]
+    if _rdb.encode_stream_node(block) != rdb_twin.encode_stream_node(block):
+        return f"stream node {block!r:.500}"
+    elements = [word(), dice.random(), word()]
+    if _rdb.encode_elements(elements) != rdb_twin.encode_elements(elements):
+        return f"elements {elements!r:.500}"
+    return ""
 
 
 def damaged(dice: Random, data: bytes) -> str:

@@ -200,18 +200,52 @@ def test_what_is_not_taken_over_is_named(tmp_path: Path, source: redis.Redis, no
     assert "has no keys" in run("import", url(source), *there, "--delete", status=1, env=env)
     connect(port_of(source), db=5).set("c", 1)
     assert "out of range" in run("import", url(source), *there, status=1, env=env)
-    assert "redis://h:x is not rediss://HOST:PORT/DATABASE" in run(
-        "import", "redis://h:x", *there, status=2
-    )
+    assert "not a valid number" in run("import", "redis://h:x", *there, status=2)
     assert "name no database" in run(
         "import", url(source), "--to", f"redis://{node.addr}/3", status=2
     )
     cut = tmp_path / "cut.rdb"
     source.save()
     saved = str(tmp_path / "redis" / "dump.rdb")
-    assert "is a file of Redis" in run("restore", saved, "-i", "9", status=1, cwd=tmp_path)
+    assert "is a Redis file" in run("restore", saved, "-i", "9", status=1, cwd=tmp_path)
     cut.write_bytes((tmp_path / "redis" / "dump.rdb").read_bytes()[:-3])
-    assert f"{cut} is damaged, cut short" in run("import", str(cut), *there, status=1, env=env)
+    assert f"{cut} is damaged or truncated" in run("import", str(cut), *there, status=1, env=env)
+
+
+@pytest.mark.parametrize("preamble", ["yes", "no"])
+def test_the_aof_folder_of_a_real_server(
+    tmp_path: Path, source: redis.Redis, node: Node, preamble: str
+) -> None:
+    node.start()
+    fill(source)
+    source.function_load("#!lua name=l\nredis.register_function('f', function() return 7 end)")
+    source.config_set(
+        "aof-use-rdb-preamble", preamble, "appendfsync", "always", "appendonly", "yes"
+    )
+    eventually(lambda: not source.info("persistence")["aof_rewrite_in_progress"])
+    source.pipeline().lpop("list").spop("set").hincrbyfloat("hash", "f1", 0.5).execute()
+    source.xgroup_create("stream", "g", 0)
+    source.xreadgroup("g", "ann", {"stream": ">"})
+    eventually(node.answers)
+    run("import", str(tmp_path / "redis"), "--to", node.addr)
+    ours = node.client()
+    assert everything(ours) == everything(source)
+    assert ours.xpending("stream", "g") == source.xpending("stream", "g")
+    assert (ours.pexpiretime("lasting"), ours.fcall("f", 0)) == (source.pexpiretime("lasting"), 7)
+
+
+def test_the_password_of_the_source(tmp_path: Path, source: redis.Redis, node: Node) -> None:
+    node.start()
+    source.config_set("requirepass", "open,sesame")
+    (tmp_path / "password").write_text("open,sesame\r\n", encoding="utf-16")
+    eventually(node.answers)
+    words = ["import", url(source), "--to", node.addr]
+    assert "--source-password-file" in run(*words, status=1)
+    run(*words, "--source-password-file", str(tmp_path / "password"))
+    said = run(*words, status=1, env={"PYRAFT_FAST_SOURCE_PASSWORD": "shut,sesame"})
+    said += run(*words, "-a", "sesame", status=2)
+    said += run("import", f"ann:sesame@{node.addr}", "--to", node.addr, status=1)
+    assert "rejected" in said and "sesame" not in said
 
 
 def test_a_long_list_comes_in_pieces(source: redis.Redis, node: Node) -> None:
@@ -299,7 +333,7 @@ def test_the_state_of_a_programs_own_commands_comes_back(
     backup = str(tmp_path / "all.backup")
     run("backup", old.addr, backup)
     said = run("import", backup, "--to", old.addr, status=1)
-    assert "the state of machines comes with `restore` alone" in said
+    assert "only `restore` brings back the state of machines" in said
     old.stop()
     new = nodes("1", program=(str(program),))
     run("restore", backup, "-i", "1", "--dir", str(new.folder))

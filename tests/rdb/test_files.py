@@ -52,12 +52,12 @@ def test_all_that_stands_between_keys() -> None:
 @pytest.mark.parametrize(
     ("head", "body", "said"),
     [
-        (b"REDIS0099", b"\xff", "version 99 of its format is not known"),
+        (b"REDIS0099", b"\xff", "RDB version 99 is not supported"),
         (b"REDIS00x1", b"\xff", "does not begin like"),
         (b"something", b"\xff", "does not begin like"),
         (b"REDIS0011", named("a"), "it ends early"),
-        (b"REDIS0011", b"\xf6\x01a", "unknown mark 246"),
-        (b"REDIS0011", named("a", b"\x63\x01a"), "unknown form 99"),
+        (b"REDIS0011", b"\xf6\x01a", "unknown opcode 246"),
+        (b"REDIS0011", named("a", b"\x63\x01a"), "unknown type 99"),
     ],
 )
 def test_what_is_wrong_is_said(head: bytes, body: bytes, said: str) -> None:

@@ -13,9 +13,9 @@ from pyraft_fast.errors import BadPayload
 from pyraft_fast.limits import BULK_BYTES_MAX
 from pyraft_fast.rdb.packed import intset, listpack, ziplist, zipmap
 from pyraft_fast.rdb.reader import Reader
-from pyraft_fast.rdb.streams import _listpack
 from pyraft_fast.rdb.values import read_value
 from pyraft_fast.rdb.writing import length, write_value
+from tests.twins.rdb_twin import encode_listpack
 from tests.worker.test_dumping import EDGES, words_of
 
 
@@ -65,7 +65,7 @@ def test_lists_in_one_text_give_back_their_elements(seed: int) -> None:
     words = words_of(dice, dice.choice([0, 1, 2, 50]))
     raws = [word.encode("utf-8", "surrogateescape") for word in words]
     assert ziplist(ziplist_of(raws)) == words
-    assert listpack(_listpack(words)) == words
+    assert listpack(encode_listpack(words)) == words
 
 
 def test_old_forms_are_read() -> None:
@@ -88,7 +88,7 @@ def test_old_forms_are_read() -> None:
 
 
 def test_newer_forms_are_read_or_named() -> None:
-    assert read(20, blob(_listpack(["a", "5"]))) == (["a", "5"], "")
+    assert read(20, blob(encode_listpack(["a", "5"]))) == (["a", "5"], "")
     pair = b"\x01f\x01v"
     for form, kept, ending in (
         (22, pair + b"\xff" * 8, pair + b"\x01" + 7 * b"\x00"),
@@ -97,8 +97,8 @@ def test_newer_forms_are_read_or_named() -> None:
         lead = b"\xff" * 8 if form == 24 else b""
         assert read(form, lead + b"\x01" + kept) == ({"f": "v"}, "")
         assert "deadlines of their own" in read(form, lead + b"\x01" + ending)[1]
-    assert read(25, b"\0" * 8 + blob(_listpack(["f", "v", 0]))) == ({"f": "v"}, "")
-    assert "deadlines" in read(25, b"\0" * 8 + blob(_listpack(["f", "v", 2**40])))[1]
+    assert read(25, b"\0" * 8 + blob(encode_listpack(["f", "v", 0]))) == ({"f": "v"}, "")
+    assert "deadlines" in read(25, b"\0" * 8 + blob(encode_listpack(["f", "v", 2**40])))[1]
     module = b"\x81" + b"x" * 8 + b"\x02\x05\x05\x03abc\x04" + b"d" * 8 + b"\x03ffff\x00"
     assert "module" in read(7, module)[1]
 

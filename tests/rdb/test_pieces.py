@@ -1,4 +1,4 @@
-"""Collections that are too large for one command come as their elements, some at a time."""
+"""Large collections are imported with many small commands, and appear all at once."""
 
 from __future__ import annotations
 
@@ -6,26 +6,71 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.moving.target import ADDING, BATCH_BYTES, PIECE_WORDS, pieces_of
+from pyraft_fast.errors import Uncertain
+from pyraft_fast.moving.pieces import PIECE_BYTES, PIECE_WORDS
+from pyraft_fast.rdb.payload import dump_value
 from pyraft_fast.worker.commands.dumping import value_of
 from pyraft_fast.worker.data.codes import freeze
-from tests.worker.fake_node import FakeNode
+from tests.rdb.local import LocalTarget
+from tests.worker.fake_node import START_MS
 
-LONG = "x" * (BATCH_BYTES // 3)
+LONG = "x" * (PIECE_BYTES // 3)
 VALUES: dict[str, Any] = {
-    "list": [*map(str, range(3001)), *[LONG] * 7, "end"],
-    "set": [*map(str, range(3001)), *(f"{LONG}{number}" for number in range(7))],
-    "hash": {**{str(number): LONG for number in range(7)}, **{f"f{at}": "" for at in range(3001)}},
-    "zset": [part for at in range(3001) for part in (f"m{at}", at / 2)],
+    "list": [*map(str, range(21_000)), *[LONG] * 7, "end"],
+    "set": [f"{LONG}{number}" for number in range(13)],
+    "hash": {f"f{at}": "" for at in range(11_000)},
+    "zset": [*(part for at in range(11_000) for part in (f"m{at}", at / 3)), "z", float("inf")],
 }
 
 
 @pytest.mark.parametrize("kind", VALUES)
 def test_the_pieces_make_the_same_value(kind: str) -> None:
-    node = FakeNode()
-    pieces = pieces_of((kind, VALUES[kind]))
-    for piece in pieces:
-        assert len(piece) <= PIECE_WORDS + 1
-        assert sum(len(str(word)) for word in piece) < 2 * BATCH_BYTES
-        node.run(ADDING[kind], "key", *piece)
-    assert value_of(*freeze(node.data["key"])) == (kind, VALUES[kind])
+    target = LocalTarget()
+    target.put_payload(0, "key", 0, dump_value((kind, VALUES[kind])))
+    assert value_of(*freeze(target.node.data["key"])) == (kind, VALUES[kind])
+    assert (target.run("keys", "*"), target.run("pttl", "key")) == (["key"], -1)
+    assert max(map(len, target.sent)) <= PIECE_WORDS + 2
+    assert max(sum(map(len, words)) for words in target.sent) < PIECE_BYTES + 100
+
+
+@pytest.mark.parametrize(("end_ms", "ttl"), [(START_MS + 7, 7), (START_MS - 7, -2)])
+def test_the_deadline_is_kept(end_ms: int, ttl: int) -> None:
+    target = LocalTarget()
+    target.run("set", "key", "old")
+    target.put(0, "key", end_ms, ("hash", VALUES["hash"]))
+    assert (target.run("pttl", "key"), target.refusals) == (ttl, {})
+
+
+def large_stream(pending: int) -> Any:
+    run = LocalTarget().run
+    for number in range(1, 4500):
+        run("xadd", "s", f"{number}-1", "f", str(number))
+    run("xgroup", "create", "s", "g", "0")
+    run("xreadgroup", "group", "g", "ann", "count", str(pending), "streams", "s", ">")
+    run("xclaim", "s", "g", "bob", "0", "3-1", "idle", "900")
+    run("xdel", "s", "2-1", "4499-1")
+    return run
+
+
+@pytest.mark.parametrize("pending", [5, 1500])
+def test_a_stream_survives_repeated_and_reordered_batches(pending: int) -> None:
+    source, target = large_stream(pending), LocalTarget()
+    faults = [lambda batch: batch[:9] + batch] * 7 + [lambda batch: batch[9:] + batch[:9]]
+    target.disturb = lambda batch: faults.pop()(batch) if faults else batch
+    target.put_payload(0, "s", 0, source("dump", "s"))
+    assert not faults
+    for look in ("xrange s - +", "xinfo stream s", "xinfo groups s", "xpending s g - + 9999"):
+        assert target.run(*look.split()) == source(*look.split())
+
+
+def test_an_interrupted_import_keeps_the_old_value_and_its_leftover_expires() -> None:
+    def fail(batch: Any) -> Any:
+        raise Uncertain("no member answers")
+
+    target = LocalTarget()
+    target.run("set", "s", "old")
+    target.disturb = fail
+    with pytest.raises(Uncertain):
+        target.put_payload(0, "s", 0, large_stream(5)("dump", "s"))
+    target.node.clock_ms += 3_600_000
+    assert (target.run("keys", "*"), target.run("get", "s")) == (["s"], "old")

@@ -11,11 +11,11 @@ import pytest
 from pyraft_fast._entry import packb
 from pyraft_fast._rdb import crc64
 from pyraft_fast.errors import CommandError
-from pyraft_fast.rdb.streams import _listpack
 from pyraft_fast.rdb.writing import FORMS, length
 from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast.worker.words import raw, text
+from tests.twins.rdb_twin import encode_listpack
 from tests.worker.fake_node import START_MS, FakeNode, shown
 
 # Settings of redis-server that decide how it holds and writes a value: the usual, none packed, all.
@@ -288,7 +288,7 @@ def test_a_damaged_payload_changes_nothing(ours: FakeNode, redis_client: Any) ->
 def stream_of(parts: list[Any], added: int = 1, time_ms: int = 1, count: int = 1) -> str:
     """A stream whose only listpack has these parts, with a group that was given its entry."""
     first = struct.pack(">QQ", 5, 1)
-    packed = _listpack(parts)
+    packed = encode_listpack(parts)
     numbers = (1, 5, 1, 5, 1, 0, 0, added, 1)  # length, ids, and one group
     data = bytes([FORMS["stream"], 1, 16]) + first + length(len(packed)) + packed
     data += b"".join(map(length, numbers)) + b"\x01g\x05\x01\x01" + length(1)

@@ -5,18 +5,22 @@ RESTORE carries the payload through the log, and each node makes the same value 
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from pyraft_fast.errors import BadPayload, BusyKey, CommandError, WrongType
 from pyraft_fast.protocol.replies import Status
-from pyraft_fast.rdb.payload import dump_value, restore_value
+from pyraft_fast.rdb.files import Entry, Key, Library
+from pyraft_fast.rdb.payload import dump_value, refuse_newer, restore_value, seal
 from pyraft_fast.rdb.values import HASH, LIST, SET, SORTED_SET, STREAM, STRING, Value
+from pyraft_fast.rdb.writing import write_stream
 from pyraft_fast.worker.commands.keys import type_name
 from pyraft_fast.worker.commands.strings import shown
 from pyraft_fast.worker.data import codes
 from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.data.stream_codes import freeze_head, shift_times
 from pyraft_fast.worker.records import Commands
-from pyraft_fast.worker.types import TreeNode
+from pyraft_fast.worker.types import Stream, TreeNode
 from pyraft_fast.worker.words import Words, integer, option, raw, syntax_error
 
 COMMANDS: Final = Commands("generic")
@@ -26,6 +30,7 @@ CODES: Final = {
     SORTED_SET: codes.SORTED_SET, STREAM: codes.STREAM,
 }  # fmt: skip
 FREQUENCY_MAX: Final = 255
+NEWER_FORMATS_LEVEL: Final = 3  # from this agreement level on, all nodes read Redis 8.6 and later
 
 
 def value_of(code: int, plain: Any) -> Value:
@@ -46,12 +51,36 @@ def value_of(code: int, plain: Any) -> Value:
     raise CommandError("it is of a type that Redis does not have")
 
 
+def rdb_entries(items: Iterable[Any], shift_ms: int) -> Iterator[Entry]:
+    """Convert a snapshot's keys and function libraries to RDB entries with wall-clock times.
+
+    A key that Redis cannot hold has its `trouble` set. Other state, such as users, is skipped.
+    """
+    database: int | str = 0
+    for key, code, plain, deadline in items:
+        if code == codes.DATABASE:
+            database = key
+        elif code == codes.LIBRARY:
+            yield Library(plain[0])
+        elif isinstance(database, int) and code != codes.ABSENT and code not in codes.KEYLESS:
+            if deadline is not None:
+                deadline = deadline + shift_ms if deadline >= 0 else -deadline
+            if code == codes.STREAM:
+                shift_times(plain, shift_ms)
+            try:
+                yield Key(database, str(key), deadline, value_of(code, plain), "")
+            except CommandError as error:
+                yield Key(database, str(key), deadline, (STRING, ""), str(error))
+
+
 @COMMANDS.read("DUMP key", "2.6.0", "Returns a value as Redis writes it; RESTORE takes it.")
 def do_dump(node: Any, words: Words) -> bytes | None:
     store: Store = node.store
     value = store.find(words[1])
     if value is None:
         return None
+    if type(value) is Stream:
+        return seal(write_stream(freeze_head(value), value.entries.blocks, store.shift_ms))
     try:
         if isinstance(value, TreeNode):
             raise CommandError("Redis has no trees")
@@ -80,8 +109,11 @@ def do_restore(node: Any, words: Words) -> Status:
     ttl_ms = integer(words[2])
     if ttl_ms < 0:
         raise CommandError("Invalid TTL value, must be >= 0")
+    payload = raw(str(words[3]))
     try:
-        kind, plain = restore_value(raw(str(words[3])), store.shift_ms)
+        if store.level < NEWER_FORMATS_LEVEL:
+            refuse_newer(payload)
+        kind, plain = restore_value(payload, store.shift_ms)
     except BadPayload:
         raise CommandError("Bad data format") from None
     deadline = -ttl_ms if "ABSTTL" in options else store.now_ms + ttl_ms

@@ -34,10 +34,15 @@ def _whole(ms: int, sequence: int) -> int:
 
 def freeze_stream(value: Stream) -> list[Any]:
     """The plain form of a stream."""
+    return [*freeze_head(value), *map(_freeze_block, value.entries.blocks)]
+
+
+def freeze_head(value: Stream) -> list[Any]:
+    """The plain form without the entries: `[state, groups]`."""
     ids = chain(_halves(value.last_id), _halves(value.deleted_id))
     state = [*ids, value.added, value.room, value.room_bytes, value.trail]
     groups = [_freeze_group(name, group) for name, group in value.groups.items()]
-    return [state, groups, *map(_freeze_block, value.entries.blocks)]
+    return [state, groups]
 
 
 def _freeze_block(block: list[Any]) -> list[Any]:

@@ -1,0 +1,87 @@
+"""Rewrites the commands that Redis 8 and Valkey 9 log in an AOF as commands of Redis 7.0.
+
+A conditional write is logged only if it took effect, so conditions can simply be dropped. Commands
+without an equivalent are left as they are, and fail when they are replayed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from pyraft_fast.rdb.streams import NOBODY
+
+Commands = list[list[str]]
+SET_CONDITIONS: Final = frozenset({"IFEQ", "IFNE", "IFDEQ", "IFDNE"})
+XADD_DROPPED: Final = {"KEEPREF": 1, "IDMPAUTO": 2, "IDMP": 3}  # with the words that each takes
+
+
+def rewrite(words: list[str]) -> Commands:
+    """Return commands with the same effect. Raises IndexError or ValueError for bad syntax."""
+    rule = RULES.get(words[0].lower())
+    return [words] if rule is None else rule(words)
+
+
+def _split(words: list[str], start: int, keyword: str) -> tuple[set[str], list[str]]:
+    """Split `options... KEYWORD count arguments...` into options and arguments."""
+    upper = [word.upper() for word in words]
+    at = upper.index(keyword, start)
+    return set(upper[start:at]), words[at + 2 :]
+
+
+def _set(words: list[str]) -> Commands:
+    for at in range(3, len(words)):
+        if words[at].upper() in SET_CONDITIONS:
+            return [words[:at] + words[at + 2 :]]
+    return [words]
+
+
+def _msetex(words: list[str]) -> Commands:
+    end = 2 + 2 * int(words[1])
+    options = [word for word in words[end:] if word.upper() not in ("NX", "XX")]
+    return [["set", words[at], words[at + 1], *options] for at in range(2, end, 2)]
+
+
+def _hsetex(words: list[str]) -> Commands:
+    """Redis 8 also logs HINCRBYFLOAT this way."""
+    options, pairs = _split(words, 2, "FIELDS")
+    has_deadline = options - {"KEEPTTL", "FNX", "FXX", "NX", "XX"}
+    return [words if has_deadline else ["hset", words[1], *pairs]]
+
+
+def _xadd(words: list[str]) -> Commands:
+    kept, at = words[:2], 2
+    while at < len(words) and not words[at][:1].isdigit():  # up to the entry's id
+        option = words[at].upper()
+        size = XADD_DROPPED.get(option, 1)
+        if option in ("MAXLEN", "MINID", "LIMIT"):
+            size = 3 if words[at + 1] in ("=", "~") else 2
+        if option not in XADD_DROPPED:
+            kept += words[at : at + size]
+        at += size
+    return [kept + words[at:]]
+
+
+def _xdelex(words: list[str]) -> Commands:
+    options, ids = _split(words, 2, "IDS")
+    return [words if options - {"KEEPREF"} else ["xdel", words[1], *ids]]
+
+
+def _xnack(words: list[str]) -> Commands:
+    options, ids = _split(words, 3, "IDS")
+    claim = ["xclaim", *words[1:3], NOBODY, "0", *ids, "TIME", "0", "JUSTID"]
+    return [claim if options == {"FAIL"} else words]
+
+
+RULES: Final[dict[str, Callable[[list[str]], Commands]]] = {
+    "hgetdel": lambda words: [["hdel", words[1], *words[4:]]],
+    "hsetex": _hsetex,
+    "msetex": _msetex,
+    "set": _set,
+    "xadd": _xadd,
+    "xcfgset": lambda words: [],  # concerns only IDMP
+    "xdelex": _xdelex,
+    "xidmprecord": lambda words: [],
+    "xnack": _xnack,
+    "xtrim": lambda words: [words[:2] + [word for word in words[2:] if word.upper() != "KEEPREF"]],
+}
