@@ -14,8 +14,12 @@ from cpython.list cimport PyList_GET_ITEM, PyList_GET_SIZE
 from cpython.object cimport PyObject
 from cpython.unicode cimport PyUnicode_GET_LENGTH, PyUnicode_READ_CHAR
 
+cdef extern from "Python.h":
+    Py_ssize_t refs_of "Py_REFCNT"(PyObject* value)
+
 cdef extern from "dict_ahead.h":
     bint DICT_AHEAD
+    bint dict_layout_check()
     enum: WARM_MAX "AHEAD_MAX"
     void dict_ahead(
         PyObject* data, PyObject** keys, PyObject** found, int count, bint replaced
@@ -67,7 +71,7 @@ cdef int look_up(dict data, const Sought* sought) except -1:
         for position in range(sought.count):
             value = PyDict_GetItemWithError(data, <object> sought.keys[position])
             if value != NULL:
-                sum += value.ob_refcnt
+                sum += refs_of(value)
     except Exception:  # of another key's __eq__: the handler will meet it, too
         pass
     _warmth += sum
@@ -180,7 +184,7 @@ def find_ahead(dict data not None, list texts not None):
 cdef bint check_layout() except -1:
     """Whether dicts are laid out as dict_ahead.h says: what is found there is what they hold."""
     cdef Py_ssize_t keys = 0, hits = 0
-    if not DICT_AHEAD:
+    if not (DICT_AHEAD and dict_layout_check()):
         return False
     for size in (5, 150, 400):  # indices of one and of two bytes
         texts = {f"key {number}": object() for number in range(size)}

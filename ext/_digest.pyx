@@ -43,12 +43,13 @@ from cpython.sequence cimport PySequence_Fast_GET_ITEM, PySequence_Fast_GET_SIZE
 from cpython.set cimport PyFrozenSet_Check, PySet_Check, PySet_GET_SIZE
 from cpython.tuple cimport PyTuple_Check
 from cpython.unicode cimport (
+    PyUnicode_AsEncodedString,
     PyUnicode_Check,
     PyUnicode_DATA,
     PyUnicode_GET_LENGTH,
     PyUnicode_KIND,
 )
-from libc.string cimport strlen
+from libc.string cimport memcpy, memmove, memset, strlen
 
 cdef extern from "pythread.h":
     unsigned long PyThread_get_thread_ident() nogil
@@ -66,19 +67,13 @@ cdef enum:
 
 cdef object _nothing = object()
 
-cdef extern from "Python.h":
-    ctypedef struct PyDictObject:  # what it holds
-        Py_ssize_t ma_used
-        void* ma_keys
-        void* ma_values
-
-
 include "_growing.pxi"
 
 cdef class Keyspace(Growing)
 
 include "_digest_storable.pxi"
 include "_digest_packed.pxi"
+include "_digest_strings.pxi"
 include "_digest_writing.pxi"
 
 
@@ -92,6 +87,7 @@ cdef class Notes:
 
     cdef readonly bint on
     cdef public bint is_behind  # there are more due keys than went with the last entry
+    cdef public bint digests_bytes  # a str counts by its UTF-8 form, which needs no unpacking
     cdef bint keeps  # a program's handler writes: `stored` is told
     cdef Stored stored
     cdef bint shut
@@ -344,7 +340,10 @@ cdef u64 state(object key, Keyspace data, Keyspace deadlines) except? 0:
     """What a key is now: its value, or its absence, and its deadline."""
     cdef PyObject* found = PyDict_GetItemWithError(deadlines, key)
     cdef u64 due = 2 if found is NULL else checked(<object>found)
-    return mixed(checked(data.look(key)) if PyDict_Contains(data, key) else 1, due)
+    found = PyDict_GetItemWithError(data, key)
+    if found is NULL:
+        return mixed(1, due)
+    return mixed(stored_digest(<object> found, data.notes.digests_bytes), due)
 
 
 cdef class Keyspace(Growing):
@@ -435,7 +434,7 @@ cdef class Keyspace(Growing):
         cdef PyObject* found
         kept = packed  # so that nothing else can lie there at its address
         value = thawed(kept)
-        if type(value) is str:
+        if type(value) is str or type(value) is bytes:
             return value
         found = PyDict_GetItemWithError(self, key)
         if found is not <PyObject*> kept:  # another thread was here
@@ -468,6 +467,31 @@ cdef class Keyspace(Growing):
             (key, thawed(value) if is_packed(<PyObject*> value) else value)
             for key, value in dict.items(self)
         ]
+
+    def kind(self, key, /):
+        """The type of the value at `key`, or None if there is none. Unpacks and notes nothing."""
+        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        return None if found is NULL or found is <PyObject*> None else type_of(found)
+
+    def view(self, key, /):
+        """The bytes of the value at `key` if it is exactly a str or bytes, otherwise None."""
+        return view_of(self, key)
+
+    def patch(self, key, Py_ssize_t offset, bytes patch not None, bint as_text, /):
+        """Overwrite part of a long string in place, leaving a str if `as_text`, otherwise bytes.
+
+        The deadline stays. Returns False, and does nothing, if the value is not a long string.
+        """
+        if not 0 <= offset <= STRING_BYTES_MAX - len(patch):
+            raise ValueError("offset is out of range")
+        if self.notes.refusing():
+            refuse(key)
+        if not pack_unshared(self, key):
+            return False
+        patch_packed(self, key, offset, patch, as_text)
+        if self.notes.noting():
+            self.notes.write(key)
+        return True
 
     # As of any dict
 
@@ -644,17 +668,11 @@ cdef class Keyspace(Growing):
 
     def exchange(self, Keyspace other not None, /):
         """Give another keyspace all keys and take its own, at once, however many there are."""
-        cdef PyDictObject* mine = <PyDictObject*> self
-        cdef PyDictObject* others = <PyDictObject*> other
         if self.notes.refusing() or other.notes.refusing():
             refuse("exchange")
         self.notes.exchange(self, other)
         other.notes.exchange(other, self)
-        self.stay()
-        other.stay()
-        mine.ma_used, others.ma_used = others.ma_used, mine.ma_used
-        mine.ma_keys, others.ma_keys = others.ma_keys, mine.ma_keys
-        mine.ma_values, others.ma_values = others.ma_values, mine.ma_values
+        self.swap(other)
         self.warm, other.warm = other.warm, self.warm
 
     def values(self, /):

@@ -13,13 +13,15 @@ cdef extern from "Python.h":
     void Py_LeaveRecursiveCall()
     const Py_ssize_t PY_SSIZE_T_MAX
 
+cdef extern from "escaped_utf8.h":
+    bint escaped_round_trips(object text)
+
 cdef enum:  # what a value is
     WRONG  # for the data
     PLAIN  # and cannot be changed
     HOLDER  # a container, if what it holds is in order
 
 cdef object _dict_reversed = dict.__reversed__
-cdef tuple UTF8 = ("utf-8", "surrogateescape")
 
 
 cdef bint is_text(object text) except -1:
@@ -33,12 +35,7 @@ cdef bint is_text(object text) except -1:
         return True
     for at in range(PyUnicode_GET_LENGTH(text)):
         found |= ((narrow[at] if kind == 2 else wide[at]) & 0xFFFFF800u) == 0xD800
-    if not found:
-        return True
-    try:
-        return bytes.decode(str.encode(text, *UTF8), *UTF8) == text
-    except UnicodeEncodeError:
-        return False
+    return not found or escaped_round_trips(text)
 
 
 cdef int nature(object value) except -1:

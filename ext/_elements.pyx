@@ -18,12 +18,13 @@ hash than was noted for its place.
 
 import random as _random
 from collections import deque
+from itertools import islice
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
-from cpython.dict cimport PyDict_Check, PyDict_Next, PyDict_Size
+from cpython.dict cimport PyDict_Check, PyDict_Contains, PyDict_Next, PyDict_Size
 from cpython.mem cimport PyMem_Free, PyMem_Malloc, PyMem_Realloc
-from cpython.object cimport PyObject
+from cpython.object cimport PyObject, PyTypeObject
 from cpython.unicode cimport PyUnicode_AsEncodedString
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdlib cimport qsort
@@ -39,6 +40,8 @@ cdef extern from "Python.h":
     const void* PyUnicode_DATA(PyObject* text) nogil
 
 cdef extern from "dict_layout.h":
+    bint dict_layout_check()
+    PyObject* dict_skip(PyObject* data, Py_ssize_t* place, Py_ssize_t count)
     const void* dict_table_id(PyObject* data) nogil
     Py_ssize_t dict_places(PyObject* data)
     PyObject* dict_key_at(PyObject* data, Py_ssize_t place)
@@ -60,10 +63,12 @@ cdef enum:
     ROOM_MIN = 16
     WASTE_MAX = 8  # times as many as are there, or as the shelves are made for
     AT_ONCE = 32  # keys that come near together
+    DRAW_COST = 64  # places that a pass covers in the time of one random try
     SERIAL_BITS = 20
     EARLY_MAX = 1 << 21  # one hash in 2048 is below it
 
 EARLY_END = EARLY_MAX
+cdef bint _dicts_are_known = dict_layout_check()
 
 cdef crc_table _table
 crc_table_fill(_table, 0xEDB88320u)  # as zlib's
@@ -324,7 +329,7 @@ cdef class HashOrder:
 def keys_at(object data, list ranks not None, /):
     """The keys that come at these ranks in a dict, the first one at 0. IndexError for none.
 
-    Where keys have gone there are gaps, and it takes a pass over all places: some nanoseconds each.
+    Where keys have gone there are gaps, and it takes a pass over all places: a nanosecond each.
     """
     cdef list found = [None] * len(ranks)
     cdef Py_ssize_t size, place = 0, rank = -1, wanted
@@ -339,12 +344,37 @@ def keys_at(object data, list ranks not None, /):
             found[position] = <object> dict_key_at(<PyObject*> data, wanted)
         return found
     for wanted, position in sorted(zip(ranks, range(len(ranks)))):
-        while rank < wanted:
-            PyDict_Next(data, &place, &key, NULL)
-            rank += 1
+        if rank < wanted:
+            key, rank = dict_skip(<PyObject*> data, &place, wanted - rank), wanted
         found[position] = <object> key
     return found
 
 
+def draw_keys(object data, Py_ssize_t count, bint repeats, random, /):
+    """Draw `count` random keys by trying places until one is not a gap.
+
+    The result depends on where the gaps are, which differs from node to node. Returns None if
+    `keys_at` would be faster.
+    """
+    cdef dict seen = {}
+    cdef list found = []
+    cdef PyObject* key
+    cdef Py_ssize_t places, place
+    need_dict(data)
+    if not _dicts_are_known or count > PyDict_Size(data) // DRAW_COST:
+        return None
+    places = dict_places(<PyObject*> data)
+    while len(found) < count <= PyDict_Size(data):
+        place = <Py_ssize_t> (<double> random() * places)
+        key = dict_key_at(<PyObject*> data, place)
+        if key != NULL and (repeats or place not in seen):
+            found.append(<object> key)
+            seen[place] = None
+    return found
+
+
+include "_elements_due.pxi"
 include "_elements_lists.pxi"
 include "_elements_long.pxi"
+
+layouts_hold = _dicts_are_known and _deques_are_known

@@ -4,6 +4,11 @@
 # Lists are deques or built-in lists. Their elements are looked at without taking a reference to
 # each, since to write to a million objects takes several times as long as to read them.
 
+cdef extern from "Python.h":
+    ctypedef Py_ssize_t (*lenfunc)(object items) noexcept
+    void* PyType_GetSlot(PyTypeObject* kind, int slot)
+    const int Py_sq_length
+
 cdef extern from "deque_layout.h":
     ctypedef struct deque_block:
         PyObject** data
@@ -12,10 +17,13 @@ cdef extern from "deque_layout.h":
     ctypedef struct deque_spot:
         deque_block* block
         Py_ssize_t index
+    bint deque_matches(object items) noexcept
     deque_spot deque_seek(PyObject* items, Py_ssize_t place) noexcept
     void deque_step(deque_spot* spot, bint backwards) noexcept
 
 cdef bint _deques_are_known = False  # set below, once
+# The number of elements in a deque itself, even if its class overrides __len__.
+cdef lenfunc deque_length = <lenfunc> PyType_GetSlot(<PyTypeObject*> deque, Py_sq_length)
 
 
 cdef inline bint is_text(PyObject* one, PyObject* text) noexcept:
@@ -88,9 +96,11 @@ def between(items, Py_ssize_t start, Py_ssize_t stop, /):
     """A list of the elements of a deque at `start` <= i < `stop`, cut to what is there."""
     cdef list found = []
     cdef deque_spot spot
-    start, stop = max(start, 0), min(stop, <Py_ssize_t> len(items))
-    if not (_deques_are_known and isinstance(items, deque)):
-        return list(items)[start:max(start, stop)]
+    if not isinstance(items, deque):
+        return list(items)[max(start, 0):max(stop, 0)]
+    start, stop = max(start, 0), min(stop, deque_length(items))
+    if not _deques_are_known:
+        return list(islice(deque.__iter__(items), start, max(start, stop)))
     if start < stop:
         spot = deque_seek(<PyObject*> items, start)
         while True:
@@ -105,6 +115,8 @@ def between(items, Py_ssize_t start, Py_ssize_t stop, /):
 cdef bint check_deques() except -1:
     """Whether deques are laid out as deque_layout.h says."""
     global _deques_are_known
+    if not deque_matches(deque()):
+        return False
     _deques_are_known = True
     for gone in (0, 1, 40, 100):
         items = deque(range(500))

@@ -2,9 +2,6 @@
 #
 # These are methods of `LongList` (worker/types/longlists.py), which has the rest and explains it.
 
-cdef extern from "Python.h":
-    Py_ssize_t Py_SIZE(object value)  # of a deque: how many elements it has itself
-
 cdef enum:
     END_MAX = 256
 
@@ -32,7 +29,7 @@ cdef class Middle:
 @cython.binding(True)
 def long_length(self, /):
     """As of any list."""
-    return (<Middle?> self.middle).inner + Py_SIZE(self)
+    return (<Middle?> self.middle).inner + deque_length(self)
 
 
 @cython.binding(True)
@@ -40,9 +37,9 @@ def long_push(self, value, /):
     """Append an element; returns how many there are."""
     cdef Middle middle = self.middle
     _append(self, value)
-    if Py_SIZE(self) >= END_MAX:
+    if deque_length(self) >= END_MAX:
         self.pack_last()
-    return middle.inner + Py_SIZE(self)
+    return middle.inner + deque_length(self)
 
 
 @cython.binding(True)
@@ -51,7 +48,7 @@ def long_appendleft(self, value, /):
     cdef Middle middle = self.middle
     middle.front.appendleft(value)
     middle.inner += 1
-    if Py_SIZE(middle.front) >= END_MAX:
+    if deque_length(middle.front) >= END_MAX:
         self.pack_first()
 
 
@@ -59,7 +56,7 @@ def long_appendleft(self, value, /):
 def long_popleft(self, /):
     """Remove and return the first element; raises IndexError when there is none."""
     cdef Middle middle = self.middle
-    if not Py_SIZE(middle.front) and not self.open_first():
+    if not deque_length(middle.front) and not self.open_first():
         return _popleft(self)
     value = middle.front.popleft()
     middle.inner -= 1
@@ -69,7 +66,7 @@ def long_popleft(self, /):
 @cython.binding(True)
 def long_pop(self, index=-1, /):
     """Remove and return the element at `index`; raises IndexError as a list does."""
-    return _pop(self) if index is _last and Py_SIZE(self) else self.pop_at(index)
+    return _pop(self) if index is _last and deque_length(self) else self.pop_at(index)
 
 
 cdef object _last = -1  # there is one such int

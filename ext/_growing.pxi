@@ -10,6 +10,8 @@ cdef extern from "dict_growth.h":
         const void* from_table "from"
     const void* dict_table_id(object data) noexcept
     Py_ssize_t dict_places(object data) noexcept
+    bint dict_growth_check() noexcept
+    bint dict_swap(object one, object other) noexcept
     bint dict_growth_is_due(object data, Py_ssize_t keys_min) noexcept
     void dict_growth_begin(dict_growth* growth, object data) noexcept
     void dict_growth_step(dict_growth* growth, object data, Py_ssize_t steps) noexcept
@@ -21,6 +23,8 @@ cdef enum:
     STEPS_MIN = 1024  # at a time
     STEPS = 32  # for each new key
     STEPS_MAX = 100_000  # some milliseconds
+
+layout_holds = dict_growth_check()
 
 
 cdef class Growing(dict):
@@ -51,6 +55,18 @@ cdef class Growing(dict):
     cdef int stay(self) except -1:
         """Give up the next table, if one is being made."""
         dict_growth_end(&self.growth)
+        return 0
+
+    cdef int swap(self, Growing other) except -1:
+        """Exchange contents with another dict."""
+        self.stay()
+        other.stay()
+        if not dict_swap(self, other):
+            mine, others = list(dict.items(self)), list(dict.items(other))
+            for target, items in ((self, others), (other, mine)):
+                PyDict_Clear(target)
+                for key, value in items:
+                    PyDict_SetItem(target, key, value)
         return 0
 
     cdef inline Py_ssize_t count_gaps(self) noexcept:

@@ -1,10 +1,12 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
-"""How much memory is free inside this process, and which keys were used lately.
+"""How much memory this process uses, and which keys were used recently.
 
-`Uses` has a number for each of a bounded many places. Which place is a key's follows from its hash,
-so two keys may share one, and look as if both had been used when one was. That makes a guess of
-which key is used least a little worse, and costs 4 bytes a key.
+`Uses` keeps a number in each of a bounded set of slots, chosen by the key's hash. Two keys may
+share a slot, and then both look used when one was. That makes eviction slightly less accurate, but
+costs only 4 bytes per key.
 """
+
+from pyraft_fast._system import give_back_memory
 
 from cpython.dict cimport PyDict_Check, PyDict_Keys, PyDict_Size
 from cpython.object cimport PyObject_Hash
@@ -15,12 +17,18 @@ from libc.stdlib cimport calloc, free
 
 
 cdef extern from "arenas.h":
-    void arenas_watch()
-    size_t arenas_free_bytes(size_t most) nogil
-    size_t heap_free_bytes() nogil
+    ctypedef struct usage:
+        size_t used_bytes
+        size_t free_bytes
+    bint arenas_watch()
+    usage arenas_usage(size_t most)
+    bint arenas_release(size_t most)
+    usage heap_usage()
+    bint heap_is_counted()
 
 
 cdef extern from "dict_layout.h":
+    bint dict_layout_check()
     Py_ssize_t dict_places(PyObject* data)
     PyObject* dict_key_at(PyObject* data, Py_ssize_t place)
 
@@ -34,12 +42,31 @@ cdef enum:
     COUNT_MAX = 255
     COUNT_FACTOR = 10
 
-arenas_watch()
+dict_layout_check()
+cdef bint _is_counted = arenas_watch() and heap_is_counted()
+
+
+def allocated_bytes():
+    """The memory in use according to the allocators, or None if they cannot tell."""
+    if not _is_counted:
+        return None
+    return arenas_usage(POOLS_LOOKED_AT).used_bytes + heap_usage().used_bytes
 
 
 def free_bytes():
-    """Memory that this process holds, and that its next objects can have."""
-    return arenas_free_bytes(POOLS_LOOKED_AT) + heap_free_bytes()
+    """The memory that the allocators keep for reuse, as far as they can tell."""
+    return arenas_usage(POOLS_LOOKED_AT).free_bytes + heap_usage().free_bytes
+
+
+def release(size_t pools_max, /):
+    """Return free memory to the system. Returns False if there is more for another call."""
+    if not arenas_release(pools_max):
+        return False
+    # malloc still counts trimmed pages as free. Without `allocated_bytes`, callers subtract that
+    # figure from resident memory, and would subtract those pages twice.
+    if _is_counted:
+        give_back_memory()
+    return True
 
 
 cdef class Dice:

@@ -1,18 +1,20 @@
-/* How much of the memory that this process holds is free inside, so that it can be used again.
+/* How much of this process's memory is in use, and how to return the rest to the system.
  *
  * CPython keeps small objects in arenas of 1 MB, cut into pools of 16 KB, each with blocks of one
  * size (Objects/obmalloc.c, the same from 3.10 to 3.14). An arena goes back to the system only when
- * all of it is free, so a process that has removed a third of its keys at random holds as much as
- * before. Here each new arena is noted, and some of the pools are looked at: how many blocks of each
- * are in use. Those that were made before `arenas_watch` count as full.
+ * it is completely free, so a process that has deleted a third of its keys at random holds as much
+ * as before. We note each new arena and sample its pools to see how many blocks are in use. Arenas
+ * created before `arenas_watch` are not counted.
  *
- * An interpreter that has no such arenas (free threads, PYTHONMALLOC=malloc) makes none known. */
+ * Nothing is noted if the pools look different (free-threaded builds, PYTHONMALLOC=malloc). */
 #ifndef PYRAFT_FAST_ARENAS_H
 #define PYRAFT_FAST_ARENAS_H
 
-#include <Python.h>
+#include "private_layouts.h"
 #include <pthread.h>
 #include <stdint.h>
+#include <sys/mman.h>
+#include <unistd.h>
 #ifdef __GLIBC__
 #include <dlfcn.h>
 #include <malloc.h>
@@ -24,6 +26,10 @@
 #define POOL_HEAD_BYTES 48
 #define BLOCK_STEP_BYTES 16
 #define BLOCK_SIZES 32
+#define POOL_UNSIZED 0xffff /* the size index of a pool that CPython has yet to cut into blocks */
+#define PAGE_BYTES_MIN 4096
+#define PROBE_BLOCKS 1024
+#define PROBE_BYTES 400
 #define ARENAS_MAX ((size_t) 1 << 20) /* 1 TB; only pages that are used cost anything */
 
 typedef struct {
@@ -69,66 +75,134 @@ static void arena_gone(void *context, void *arena, size_t size) {
     arenas_below.free(arenas_below.ctx, arena, size);
 }
 
-/* Note arenas from now on. */
-static void arenas_watch(void) {
-    PyObjectArenaAllocator ours = {NULL, arena_made, arena_gone};
-    if (arenas_below.alloc != NULL) return;
-    PyObject_GetArenaAllocator(&arenas_below);
-    pthread_atfork(NULL, NULL, arenas_give); /* another thread may have had it */
-    PyObject_SetArenaAllocator(&ours);
+static size_t pool_block_bytes(const pool_head *pool) {
+    return ((size_t) pool->size_index + 1) * BLOCK_STEP_BYTES;
 }
 
-/* Bytes in pools that were used before and can be used again, by a look at about `most` pools. */
-static size_t arenas_free_bytes(size_t most) {
-    size_t total, step, at, seen = 0, free_bytes = 0;
+/* Whether the fields of a pool's header agree with each other. */
+static int pool_is_sound(const pool_head *pool) {
+    size_t block = pool_block_bytes(pool);
+    return pool->size_index < BLOCK_SIZES && pool->max_offset == POOL_BYTES - block
+        && pool->next_offset <= POOL_BYTES && pool->next_offset > pool->count * block
+        && (pool->next_offset - POOL_HEAD_BYTES) % block == 0;
+}
+
+/* Allocate some blocks, and test that freeing one changes its pool as expected. A header is only
+ * read if it is on the same page as one of our blocks, so this is safe with any allocator. */
+static int pools_match(void) {
+    char *blocks[PROBE_BLOCKS];
+    int at, holds = 0;
+    for (at = 0; at < PROBE_BLOCKS; at++) blocks[at] = PyObject_Malloc(PROBE_BYTES);
+    for (at = 0; at < PROBE_BLOCKS; at++) {
+        uintptr_t offset = (uintptr_t) blocks[at] & (POOL_BYTES - 1);
+        const pool_head *pool = (const pool_head *) ((uintptr_t) blocks[at] - offset);
+        uint32_t count = blocks[at] && offset < PAGE_BYTES_MIN && pool_is_sound(pool) ? pool->count : 0;
+        uintptr_t address = (uintptr_t) blocks[at];
+        PyObject_Free(blocks[at]);
+        holds |= count > 1 && pool->count == count - 1 && pool_block_bytes(pool) >= PROBE_BYTES
+            && address - (uintptr_t) pool->free_block < pool_block_bytes(pool);
+    }
+    return holds;
+}
+
+/* Note arenas from now on. Returns 0 if this interpreter has none that we understand. */
+static int arenas_watch(void) {
+    PyObjectArenaAllocator ours = {NULL, arena_made, arena_gone};
+    if (arenas_below.alloc != NULL) return 1;
+    if (!private_layouts_allowed() || !pools_match()) return 0;
+    PyObject_GetArenaAllocator(&arenas_below);
+    pthread_atfork(NULL, NULL, arenas_give); /* another thread may have held the lock */
+    PyObject_SetArenaAllocator(&ours);
+    return 1;
+}
+
+/* Pool number `at` of all noted arenas; NULL if it was never used, was released or does not exist. */
+static pool_head *pool_at(size_t at) {
+    uintptr_t arena = arenas[at / POOLS_EACH];
+    uintptr_t address = ((arena + POOL_BYTES - 1) & ~(POOL_BYTES - 1)) + at % POOLS_EACH * POOL_BYTES;
+    pool_head *pool = (pool_head *) address;
+    return address + POOL_BYTES <= arena + ARENA_BYTES && pool_is_sound(pool) ? pool : NULL;
+}
+
+typedef struct {
+    size_t used_bytes, free_bytes;
+} usage;
+
+/* Estimate the usage of the noted arenas from about `most` pools. */
+static usage arenas_usage(size_t most) {
+    usage sum = {0, 0};
+    size_t total, step, at;
     arenas_take();
     total = arenas_count * POOLS_EACH;
-    step = total / most + 1;
+    step = (total / most + 1) | 1; /* odd, so that every position in an arena is sampled */
     for (at = arenas_turn++ % step; at < total; at += step) {
-        uintptr_t first = (arenas[at / POOLS_EACH] + POOL_BYTES - 1) & ~(POOL_BYTES - 1);
-        uintptr_t address = first + at % POOLS_EACH * POOL_BYTES;
-        const pool_head *pool = (const pool_head *) address;
-        size_t used = 0;
-        seen++;
-        if (address + POOL_BYTES > arenas[at / POOLS_EACH] + ARENA_BYTES) continue;
-        if (pool->next_offset == 0) continue; /* it was never used, and takes no memory yet */
-        if (pool->count > 0) {
-            used = pool->count * (pool->size_index + 1) * BLOCK_STEP_BYTES;
-            if (pool->size_index >= BLOCK_SIZES || used + POOL_HEAD_BYTES > POOL_BYTES) {
-                free_bytes = seen = 0; /* no pool as we know it: say that nothing is free */
-                break;
-            }
-        }
-        free_bytes += POOL_BYTES - POOL_HEAD_BYTES - used;
+        const pool_head *pool = pool_at(at);
+        size_t used = pool ? pool->count * pool_block_bytes(pool) : 0;
+        sum.used_bytes += step * used;
+        sum.free_bytes += pool ? step * (POOL_BYTES - POOL_HEAD_BYTES - used) : 0;
     }
     arenas_give();
-    return seen == 0 ? 0 : (size_t) ((double) free_bytes / seen * total);
+    return sum;
+}
+
+/* Return the pages of up to `most` empty pools to the system, continuing where the last call stopped.
+ * Returns 1 once every pool has been visited. The caller holds the GIL.
+ *
+ * One surviving object keeps a whole arena alive, and after a large DEL most arenas have one. The
+ * first page of a pool has to stay, because its header links the arena's empty pools. The pool's
+ * list of free blocks is lost, so we mark it as CPython marks a new pool, and it gets a new list. */
+static int arenas_release(size_t most) {
+    static size_t at;
+    size_t page = (size_t) sysconf(_SC_PAGESIZE), looks = 16 * most;
+    int is_done;
+    /* Another interpreter may be allocating under a GIL of its own. */
+    if (page >= POOL_BYTES || PyInterpreterState_Next(PyInterpreterState_Head()) != NULL) return 1;
+    arenas_take();
+    for (; at < arenas_count * POOLS_EACH && most > 0 && looks > 0; at++, looks--) {
+        pool_head *pool = pool_at(at);
+        if (pool == NULL || pool->count > 0) continue;
+        pool->size_index = POOL_UNSIZED;
+        madvise((char *) pool + page, POOL_BYTES - page, MADV_DONTNEED);
+        most--;
+    }
+    is_done = at >= arenas_count * POOLS_EACH;
+    if (is_done) at = 0;
+    arenas_give();
+    return is_done;
 }
 
 #ifdef __GLIBC__
 /* What `mallinfo2` returns, which glibc has since 2.33; the older `mallinfo` counts up to 4 GB. */
 typedef struct {
-    size_t others[8], free_bytes, last;
+    size_t first[4], mapped_bytes, others[2], used_bytes, free_bytes, last;
 } heap_facts;
 #endif
 
-/* The same of larger objects, which malloc keeps. */
-static size_t heap_free_bytes(void) {
+/* The usage of malloc, which holds the larger objects. Unknown figures are 0. */
+static usage heap_usage(void) {
+    usage sum = {0, 0};
 #ifdef __GLIBC__
-    static heap_facts (*facts)(void);
-    static int is_known;
-    if (!is_known) {
-        *(void **) &facts = dlsym(RTLD_DEFAULT, "mallinfo2");
-        is_known = 1;
+    heap_facts (*read_facts)(void);
+    *(void **) &read_facts = dlsym(RTLD_DEFAULT, "mallinfo2");
+    if (read_facts != NULL) {
+        heap_facts facts = read_facts();
+        return (usage) {facts.used_bytes + facts.mapped_bytes, facts.free_bytes};
     }
-    if (facts != NULL) return facts().free_bytes;
 #pragma GCC diagnostic push
 #pragma GCC diagnostic ignored "-Wdeprecated-declarations"
-    return (unsigned int) mallinfo().fordblks;
+    sum.free_bytes = (unsigned int) mallinfo().fordblks;
 #pragma GCC diagnostic pop
-#else
-    return 0;
 #endif
+    return sum;
+}
+
+/* Whether `heap_usage` sees Python's allocations. With another malloc preloaded it may not. */
+static int heap_is_counted(void) {
+    size_t size = 64 * ARENA_BYTES, before = heap_usage().used_bytes;
+    void *block = PyMem_RawMalloc(size); /* never touched, so it takes no memory */
+    int is_counted = heap_usage().used_bytes >= before + size / 2;
+    PyMem_RawFree(block);
+    return is_counted;
 }
 
 #endif

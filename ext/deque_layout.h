@@ -3,11 +3,11 @@
  * Going along the blocks, 64 elements a step, reaches a place in the middle of a long one quickly, and
  * elements can be looked at without taking a reference to each, which would write to all of them.
  * CPython 3.10 to 3.14 lay a deque out as below (Modules/_collectionsmodule.c). Nothing is changed.
- * `deque_holds` tells at run time whether it is so. */
+ * `deque_matches` and `check_deques` in _elements_lists.pxi test that at import. */
 #ifndef PYRAFT_FAST_DEQUE_LAYOUT_H
 #define PYRAFT_FAST_DEQUE_LAYOUT_H
 
-#include <Python.h>
+#include "private_layouts.h"
 
 #define DEQUE_BLOCK 64
 
@@ -30,6 +30,20 @@ typedef struct {
     deque_block *block;
     Py_ssize_t index;
 } deque_spot;
+
+/* Test a new, empty deque. No pointer in it is followed before the plain fields look right. */
+static inline int deque_matches(PyObject *items) {
+    const deque_object *deque = (const deque_object *)items;
+    PyObject *done;
+    if (!private_layouts_allowed() || Py_TYPE(items)->tp_basicsize < (Py_ssize_t)sizeof *deque) return 0;
+    done = PyObject_CallMethod(items, "append", "O", Py_None);
+    Py_XDECREF(done);
+    PyErr_Clear();
+    return Py_SIZE(items) == 1 && deque->state == 1 && deque->left_index == DEQUE_BLOCK / 2
+        && deque->right_index == deque->left_index && deque->left != NULL && deque->left == deque->right
+        && extra_bytes_of(items) == (Py_ssize_t)sizeof(deque_block)
+        && deque->left->data[deque->left_index] == Py_None;
+}
 
 /* Where the element at a place is that there is, found from the nearer end. */
 static inline deque_spot deque_seek(PyObject *items, Py_ssize_t place) {

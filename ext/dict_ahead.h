@@ -5,14 +5,13 @@
  * each step for all keys before the next one for any. Its branches are meant to be guessed: then the
  * processor need not wait for one key to go on with another.
  *
- * Where dict_layout.h does not know the layout, or it is that of CPython 3.10, DICT_AHEAD is 0 and
- * nothing is found. */
+ * Nothing is found on CPython 3.10, or unless `dict_layout_check` has passed. */
 #ifndef PYRAFT_FAST_DICT_AHEAD_H
 #define PYRAFT_FAST_DICT_AHEAD_H
 
 #include "dict_layout.h"
 
-#if DICT_LAYOUT && PY_VERSION_HEX >= 0x030B0000
+#if PRIVATE_LAYOUTS && PY_VERSION_HEX >= 0x030B0000
 #define DICT_AHEAD 1
 #else
 #define DICT_AHEAD 0

@@ -1,13 +1,14 @@
 /* A larger table for a large dict, made in steps.
  *
- * CPython enlarges a table at once. With five million keys that takes 1.3 s, since it reads every key
- * for its hash and touches every page of the new table. Here the index of the new table is filled
+ * CPython enlarges a table at once. On the way to ten million keys that happens at 5.6 million and
+ * takes 1.3 s, since it reads every key for its hash and touches every page of the new table.
+ * Here the index of the new table is filled
  * ahead, some places at a time, while the dict goes on with the old one. What is left for the end is
  * to copy the entries, 50 ms for ten million keys. They keep their places, gaps included, so the order
  * stays, and what iterates goes on.
  *
  * The owner of the dict tells of each key that it removes, and ends a growth where the dict may have
- * got another table. Where dict_layout.h does not know the layout nothing grows ahead. */
+ * got another table. Nothing grows ahead unless `dict_growth_check` has passed. */
 #ifndef PYRAFT_FAST_DICT_GROWTH_H
 #define PYRAFT_FAST_DICT_GROWTH_H
 
@@ -21,7 +22,7 @@ typedef struct {
     Py_ssize_t place;  /* of the first entry that the index does not know yet */
 } dict_growth;
 
-#if DICT_LAYOUT
+#if PRIVATE_LAYOUTS
 
 #define GROWTH_GONE -2          /* in an index: a key was removed */
 #define GROWTH_INDEX_LOG2 2     /* an index has four bytes a slot from 2 ** 16 slots on */
@@ -37,6 +38,25 @@ typedef struct {
 #define growth_malloc PyObject_Malloc
 #define growth_free PyObject_Free
 #endif
+
+/* Test the layout, including the four-byte slots of the tables that are built here. */
+static int dict_growth_check(void) {
+    dict_layout_holds = dict_layout_check() && dict_sample_matches((1 << GROWTH_LOG2_MIN) / 3 + 1, 0);
+    return dict_layout_holds;
+}
+
+/* Swap the contents of two dicts in constant time. Returns 0 if that is not possible. */
+static int dict_swap(PyObject *one, PyObject *other) {
+    PyDictObject *first = (PyDictObject *) one, *second = (PyDictObject *) other;
+    PyDictKeysObject *keys = first->ma_keys;
+    Py_ssize_t used = first->ma_used;
+    void *values = first->ma_values;
+    if (!dict_layout_holds) return 0;
+    first->ma_keys = second->ma_keys, second->ma_keys = keys;
+    first->ma_used = second->ma_used, second->ma_used = used;
+    first->ma_values = second->ma_values, second->ma_values = values;
+    return 1;
+}
 
 static inline int growth_log2(const dict_table *table) {
 #if PY_VERSION_HEX >= 0x030B0000
@@ -175,6 +195,11 @@ static void dict_growth_removed(dict_growth *growth, Py_hash_t hash) {
 
 #else
 
+static int dict_growth_check(void) { return 0; }
+static int dict_swap(PyObject *one, PyObject *other) {
+    (void) one, (void) other;
+    return 0;
+}
 static void dict_growth_end(dict_growth *growth) { (void) growth; }
 static int dict_growth_is_due(PyObject *dict, Py_ssize_t keys_min) {
     (void) dict, (void) keys_min;

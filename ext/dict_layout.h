@@ -2,22 +2,19 @@
  *
  * The place of an entry holds until the dict makes itself a new table. `PyDict_Next` tells the same,
  * but steps over a gap only by looking at each entry in it, and cannot say how many places there are.
- * CPython 3.10 to 3.14 lay a dict out as below (Objects/dictobject.c, pycore_dict.h); for every other
- * interpreter DICT_LAYOUT is 0, and these functions take that slow way. Nothing is changed. */
+ * CPython 3.10 to 3.14 lay a dict out as below (Objects/dictobject.c, pycore_dict.h). Each module
+ * calls `dict_layout_check` at import; unless that passes, these functions use `PyDict_Next`. They
+ * never change a dict. */
 #ifndef PYRAFT_FAST_DICT_LAYOUT_H
 #define PYRAFT_FAST_DICT_LAYOUT_H
 
-#include <Python.h>
+#include "private_layouts.h"
+#include <stddef.h>
 #include <stdint.h>
 
-#if defined(__GNUC__) && !defined(Py_GIL_DISABLED) \
-    && PY_VERSION_HEX >= 0x030A0000 && PY_VERSION_HEX < 0x030F0000
-#define DICT_LAYOUT 1
-#else
-#define DICT_LAYOUT 0
-#endif
+static int dict_layout_holds;
 
-#if DICT_LAYOUT
+#if PRIVATE_LAYOUTS
 
 typedef struct {
     Py_ssize_t refcnt;
@@ -39,9 +36,9 @@ static inline const dict_table *dict_table_of(PyObject *dict) {
     return (const dict_table *) ((PyDictObject *) dict)->ma_keys;
 }
 
-/* Whether its values lie beside the keys, as in all but some small dicts that are an object's own. */
+/* Whether we can read this dict's table. Instance dicts may keep their values elsewhere. */
 static inline int dict_is_whole(PyObject *dict) {
-    return ((PyDictObject *) dict)->ma_values == NULL;
+    return dict_layout_holds && ((PyDictObject *) dict)->ma_values == NULL;
 }
 
 static inline int dict_entry_words(const dict_table *table) {
@@ -52,19 +49,101 @@ static inline int dict_entry_words(const dict_table *table) {
 #endif
 }
 
+static inline size_t dict_slots(const dict_table *table) {
+#if PY_VERSION_HEX >= 0x030B0000
+    return (size_t) 1 << (table->log2_size & 63);
+#else
+    return (size_t) table->size;
+#endif
+}
+
+static inline size_t dict_slot_bytes(size_t slots) {
+    return slots <= 0xff ? 1 : slots <= 0xffff ? 2 : slots <= 0xffffffff ? 4 : 8;
+}
+
+static inline size_t dict_index_bytes(const dict_table *table) {
+#if PY_VERSION_HEX >= 0x030B0000
+    return (size_t) 1 << (table->log2_index_bytes & 63);
+#else
+    return dict_slots(table) * dict_slot_bytes(dict_slots(table));
+#endif
+}
+
 /* The key at a place; its value follows. */
 static inline PyObject *const *dict_entry(const dict_table *table, Py_ssize_t place) {
     int words = dict_entry_words(table);
-#if PY_VERSION_HEX >= 0x030B0000
-    size_t index_bytes = (size_t) 1 << table->log2_index_bytes;
-#else
-    size_t size = (size_t) table->size;
-    size_t index_bytes = size * (size <= 0xff ? 1 : size <= 0xffff ? 2 : size <= 0xffffffff ? 4 : 8);
-#endif
-    return (PyObject *const *) (table->index + index_bytes) + words * place + words - 2;
+    return (PyObject *const *) (table->index + dict_index_bytes(table)) + words * place + words - 2;
+}
+
+/* Whether probing the index for `hash` reaches `wanted` before an empty slot. */
+static inline int dict_probe_finds(const dict_table *table, Py_hash_t hash, Py_ssize_t wanted) {
+    size_t slots = dict_slots(table), width = dict_slot_bytes(slots);
+    size_t rest = (size_t) hash, slot = rest & (slots - 1);
+    for (size_t tries = 0; tries < slots + 64; tries++) {
+        const void *at = table->index + slot * width;
+        Py_ssize_t found = width == 1 ? *(const int8_t *) at
+                         : width == 2 ? *(const int16_t *) at : *(const int32_t *) at;
+        if (found == wanted || found == -1) return found == wanted;
+        rest >>= 5;
+        slot = (slots - 1) & (slot * 5 + rest + 1);
+    }
+    return 0;
+}
+
+/* Compare a dict without gaps with what the public API says about it, and remove its last key.
+ * The sizes are checked first, so that a wrong guess never reads outside the table. */
+static inline int dict_matches(PyObject *dict) {
+    const dict_table *table = dict_table_of(dict);
+    size_t slots = dict_slots(table), room = slots * 2 / 3, words = (size_t) dict_entry_words(table);
+    size_t bytes = offsetof(dict_table, index) + dict_index_bytes(table) + room * words * sizeof(void *);
+    Py_ssize_t next = 0, count = PyDict_Size(dict);
+    PyObject *key = NULL, *value;
+    Py_hash_t hash = 0;
+    int is_removed;
+    if (table->refcnt != 1 || table->nentries != count || (size_t) (table->usable + count) != room
+        || dict_index_bytes(table) != slots * dict_slot_bytes(slots)
+        || extra_bytes_of(dict) != (Py_ssize_t) bytes)
+        return 0;
+    for (Py_ssize_t place = 0; PyDict_Next(dict, &next, &key, &value); place++) {
+        PyObject *const *entry = dict_entry(table, place);
+        hash = PyObject_Hash(key);
+        if (next != place + 1 || entry[0] != key || entry[1] != value
+            || hash != (words == 2 ? ((PyASCIIObject *) key)->hash : (Py_hash_t) entry[-1])
+            || !dict_probe_finds(table, hash, place))
+            return 0;
+    }
+    Py_INCREF(key);
+    is_removed = PyDict_DelItem(dict, key) == 0;
+    Py_DECREF(key);
+    return is_removed && dict_table_of(dict) == table && table->nentries == count
+        && *dict_entry(table, count - 1) == NULL && dict_probe_finds(table, hash, -2);
+}
+
+/* Build a dict with `count` keys, either str or int, and test it. */
+static inline int dict_sample_matches(long count, int has_texts) {
+    PyObject *dict = PyDict_New();
+    int holds = dict != NULL;
+    for (long at = 0; holds && at < count; at++) {
+        PyObject *key = has_texts ? PyUnicode_FromFormat("key %ld", at) : PyLong_FromLong(at * at);
+        holds = key != NULL && PyDict_SetItem(dict, key, Py_None) == 0;
+        Py_XDECREF(key);
+    }
+    holds = holds && dict_matches(dict);
+    Py_XDECREF(dict);
+    PyErr_Clear();
+    return holds;
 }
 
 #endif
+
+/* Test the layout with both kinds of entries and slots of one and two bytes, and note the result. */
+static inline int dict_layout_check(void) {
+#if PRIVATE_LAYOUTS
+    dict_layout_holds = private_layouts_allowed() && dict_sample_matches(5, 1)
+        && dict_sample_matches(150, 1) && dict_sample_matches(150, 0);
+#endif
+    return dict_layout_holds;
+}
 
 /* What tells one table of a dict from the next. */
 static inline const void *dict_table_id(PyObject *dict) {
@@ -74,7 +153,7 @@ static inline const void *dict_table_id(PyObject *dict) {
 /* How many places there are, gaps included. */
 static inline Py_ssize_t dict_places(PyObject *dict) {
     Py_ssize_t place = 0;
-#if DICT_LAYOUT
+#if PRIVATE_LAYOUTS
     if (dict_is_whole(dict)) return dict_table_of(dict)->nentries;
 #endif
     while (PyDict_Next(dict, &place, NULL, NULL)) continue;
@@ -85,13 +164,28 @@ static inline Py_ssize_t dict_places(PyObject *dict) {
 static inline PyObject *dict_key_at(PyObject *dict, Py_ssize_t place) {
     Py_ssize_t next = place;
     PyObject *key = NULL;
-#if DICT_LAYOUT
+#if PRIVATE_LAYOUTS
     if (dict_is_whole(dict)) {
         const dict_table *table = dict_table_of(dict);
         return (size_t) place < (size_t) table->nentries ? *dict_entry(table, place) : NULL;
     }
 #endif
     return PyDict_Next(dict, &next, &key, NULL) && next == place + 1 ? key : NULL;
+}
+
+/* Move `place` past the next `count` keys, which must exist, and return the last one, borrowed. */
+static inline PyObject *dict_skip(PyObject *dict, Py_ssize_t *place, Py_ssize_t count) {
+    PyObject *key = NULL;
+#if PRIVATE_LAYOUTS
+    if (dict_is_whole(dict)) {
+        PyObject *const *keys = dict_entry(dict_table_of(dict), 0);
+        Py_ssize_t at = *place, words = dict_entry_words(dict_table_of(dict));
+        for (; count > 0; count -= key != NULL) key = keys[words * at++];
+        *place = at;
+    }
+#endif
+    while (count-- > 0) PyDict_Next(dict, place, &key, NULL);
+    return key;
 }
 
 #endif

@@ -85,6 +85,25 @@ static inline Py_ssize_t escaped_fill(
     return at;
 }
 
+/* Whether a str survives encoding and decoding. It does not if it has a surrogate that stands for
+ * no byte, or escaped bytes that would merge into one character, as U+DCC3 U+DCA9 would. */
+static inline int escaped_round_trips(PyObject *text) {
+    Py_ssize_t size = PyUnicode_GET_LENGTH(text);
+    const void *data = PyUnicode_DATA(text);
+    int kind = PyUnicode_KIND(text);
+    unsigned char bytes[4] = {0, 0, 0, 0}; /* those escaped from `at` on; 0 for a character */
+    for (Py_ssize_t at = size - 1; at >= 0; at--) {
+        Py_UCS4 one = PyUnicode_READ(kind, data, at);
+        int is_byte = one - 0xDC80u < 0x80u;
+        if ((one - 0xD800u < 0x800u) != is_byte) return 0;
+        bytes[3] = bytes[2], bytes[2] = bytes[1], bytes[1] = bytes[0];
+        bytes[0] = (unsigned char)(one * is_byte);
+        if (((bytes[0] >= 0xC2) & escaped_follows(bytes[1])) && escaped_length(bytes, bytes + 4))
+            return 0;
+    }
+    return 1;
+}
+
 /* The str of some bytes, or NULL with an error set. */
 static inline PyObject *escaped_decode(const char *data, Py_ssize_t size) {
     const unsigned char *p = (const unsigned char *)data, *end = p + size;

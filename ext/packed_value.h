@@ -2,7 +2,8 @@
  *
  * It holds a type code and msgpack bytes, as a snapshot does (worker/data/codes.py). It refers to nothing,
  * so Python's garbage collector never looks at it, and it costs 21 bytes beside its own. Only
- * `_entry` makes them; who knows the type may read `code`, `size` and `data` without a reference. */
+ * `_entry` makes them; code that knows the type may read `code`, `size` and `data` without a reference.
+ * They never change, except for long strings that only the keyspace holds (_digest_strings.pxi). */
 #ifndef PYRAFT_FAST_PACKED_VALUE_H
 #define PYRAFT_FAST_PACKED_VALUE_H
 

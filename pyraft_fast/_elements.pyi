@@ -1,11 +1,12 @@
 """Elements of large collections by place."""
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final, SupportsIndex, final
 
 EARLY_END: Final[int]
 LONG_END_MAX: Final[int]
+layouts_hold: Final[bool]
 
 @final
 class Middle:
@@ -28,6 +29,12 @@ class HashOrder:
     def early(self, data: dict[Any, Any], skipped: int, /) -> tuple[int, list[Any]]: ...
 
 def keys_at(data: dict[Any, Any], ranks: list[int], /) -> list[Any]: ...
+def draw_keys(
+    data: dict[Any, Any], count: int, repeats: bool, random: Callable[[], float], /
+) -> list[Any] | None: ...
+def count_between(
+    data: dict[Any, Any], deadlines: dict[Any, int], low: int, high: int, /
+) -> int: ...
 def places_of(
     items: Sequence[Any], wanted: object, most: int, looked: int, backwards: bool, /
 ) -> list[int]: ...

@@ -3,7 +3,9 @@
 from collections.abc import Callable, Iterable
 from typing import Any, final
 
+def allocated_bytes() -> int | None: ...
 def free_bytes() -> int: ...
+def release(pools_max: int, /) -> bool: ...
 
 @final
 class Dice:

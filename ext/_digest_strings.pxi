@@ -1,0 +1,171 @@
+# Byte-level access to stored strings. Included by _digest.pyx.
+#
+# Commands address a string by byte, but a str is indexed by character, and neither str nor bytes
+# can be changed. A packed string is a msgpack header followed by the raw bytes, so STRLEN, GETRANGE
+# and APPEND can work on it directly, in time that does not depend on its length.
+
+cdef extern from "packed_value.h":
+    ctypedef struct packed_value:
+        unsigned int size
+        unsigned char code
+        unsigned char* data
+
+cdef extern from "Python.h":
+    bint PyUnicode_IS_ASCII(object text)
+    void* PyObject_Realloc(void* block, size_t size)
+    void add_ref "Py_INCREF"(PyObject* value)
+    void drop_ref "Py_DECREF"(PyObject* value)
+
+cdef enum:
+    IN_PLACE_BYTES_MIN = 4096  # shorter strings are cheap enough to convert and copy
+    STRING_BYTES_MAX = 1 << 30
+    # First bytes of msgpack values
+    FIXSTR = 0xA0
+    BIN_16 = 0xC5
+    BIN_32 = 0xC6
+    STR_8 = 0xD9
+    STR_16 = 0xDA
+    STR_32 = 0xDB
+
+
+cdef inline int header_size(PyObject* value) noexcept:
+    """The size of a packed string's msgpack header, or 0 if the value is anything else."""
+    if not is_packed(value):
+        return 0
+    cdef unsigned char lead = (<packed_value*> value).data[0]
+    if lead == STR_32 or lead == BIN_32:
+        return 5
+    if lead == STR_16 or lead == BIN_16:
+        return 3
+    return 2 if lead == STR_8 else lead & 0xE0 == FIXSTR
+
+
+cdef object type_of(PyObject* value):
+    """The type that a stored value has once it is unpacked."""
+    if not is_packed(value):
+        return <object> kind_of(value)
+    cdef packed_value* held = <packed_value*> value
+    if header_size(value):
+        return bytes if held.data[0] == BIN_16 or held.data[0] == BIN_32 else str
+    return dict if held.code == _codes[dict] else _kinds.get(held.code, list)
+
+
+@cython.final
+@cython.no_gc
+cdef class StringView:
+    """The bytes of a str, a bytes object or a packed string. Only a non-ASCII str is copied."""
+
+    cdef object owner
+    cdef const char* data
+    cdef readonly Py_ssize_t size
+
+    def __cinit__(self, value, /):
+        cdef int header = header_size(<PyObject*> value)
+        if header:
+            self.data = <const char*> (<packed_value*> value).data + header
+            self.size = (<packed_value*> value).size - header
+        elif type(value) is str and PyUnicode_IS_ASCII(value):
+            self.data, self.size = <const char*> PyUnicode_DATA(value), PyUnicode_GET_LENGTH(value)
+        else:
+            if type(value) is not bytes:
+                value = PyUnicode_AsEncodedString(value, "utf-8", "surrogateescape")
+            self.data, self.size = PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value)
+        self.owner = value
+
+    def part(self, start, stop, /):
+        """The bytes from `start` up to `stop`, clamped to the string."""
+        cdef Py_ssize_t first = min(max(start, 0), self.size)
+        cdef Py_ssize_t end = min(max(stop, first), self.size)
+        return self.data[first:end]
+
+
+cdef StringView view_of(Keyspace data, object key):
+    """Implements `Keyspace.view`."""
+    cdef PyObject* found = PyDict_GetItemWithError(data, key)
+    if found is NULL:
+        return None
+    value = <object> found
+    if type(value) is str:
+        if (
+            PyUnicode_GET_LENGTH(value) >= IN_PLACE_BYTES_MIN and not PyUnicode_IS_ASCII(value)
+            and data.warm_max >= 0 and type(key) is str and is_text(value)
+        ):
+            value = _pack(_codes[str], value)  # encode it once, instead of for every command
+            data.put(key, value)
+    elif type(value) is not bytes and not header_size(found):
+        return None
+    return StringView(value)
+
+
+cdef bint pack_unshared(Keyspace data, object key) except -1:
+    """Make a long string a packed value that only the keyspace refers to; False for others."""
+    cdef PyObject* found = PyDict_GetItemWithError(data, key)
+    if found is NULL or data.warm_max < 0 or type(key) is not str:
+        return False
+    if header_size(found) and refs_of(found) == 1:
+        return (<packed_value*> found).size >= IN_PLACE_BYTES_MIN
+    value = thawed(<object> found) if header_size(found) else <object> found
+    if (type(value) is not str and type(value) is not bytes) or len(value) < IN_PLACE_BYTES_MIN:
+        return False
+    if type(value) is str and not is_text(value):
+        return False
+    data.put(key, _pack(_codes[str], value))
+    return True
+
+
+cdef packed_value* enlarged(Keyspace data, object key, size_t size) except NULL:
+    """Make room for `size` bytes in the unshared packed value at `key`, which may move.
+
+    The size is rounded up by at most an eighth, so most appends find the room already there.
+    """
+    cdef PyObject* old = PyDict_GetItemWithError(data, key)
+    cdef size_t step = 1
+    while step * 16 <= size:
+        step *= 2
+    add_ref(old)
+    data.put(key, None)  # the dict must not point at a block that moves
+    moved = <PyObject*> PyObject_Realloc(old, sizeof(packed_value) + (size | (step - 1)))
+    kept = old if moved is NULL else moved
+    data.put(key, <object> kept)
+    drop_ref(kept)
+    if moved is NULL:
+        raise MemoryError
+    return <packed_value*> moved
+
+
+cdef int patch_packed(
+    Keyspace data, object key, Py_ssize_t offset, bytes patch, bint as_text
+) except -1:
+    """Overwrite part of the unshared packed string at `key`, padding it with zeros if needed."""
+    cdef packed_value* held = <packed_value*> PyDict_GetItemWithError(data, key)
+    cdef int at, old_header = header_size(<PyObject*> held)
+    cdef Py_ssize_t old_size = held.size - old_header
+    cdef Py_ssize_t size = max(old_size, offset + PyBytes_GET_SIZE(patch))
+    cdef int header = 3 if size <= 0xFFFF else 5
+    if size > old_size:
+        held = enlarged(data, key, header + size)
+        if header != old_header:
+            memmove(held.data + header, held.data + old_header, old_size)
+        memset(held.data + header + old_size, 0, size - old_size)
+        held.size = header + size
+    memcpy(held.data + header + offset, PyBytes_AS_STRING(patch), PyBytes_GET_SIZE(patch))
+    if as_text:
+        held.data[0] = STR_16 if header == 3 else STR_32
+    else:
+        held.data[0] = BIN_16 if header == 3 else BIN_32
+    for at in range(1, header):
+        held.data[at] = size >> 8 * (header - 1 - at) & 0xFF
+    return 0
+
+
+cdef u64 stored_digest(object value, bint as_bytes) except? 0:
+    """The digest of a stored value, packed or not. `as_bytes` digests a str by its UTF-8 form."""
+    cdef StringView view
+    kind = type_of(<PyObject*> value)
+    if kind is bytes or (kind is str and as_bytes):
+        try:
+            view = StringView(value)
+        except UnicodeEncodeError:  # a lone surrogate; such a str is never packed
+            return checked(value)
+        return stretch(view.data, view.size, IS_BYTES if kind is bytes else IS_TEXT * 8 + 1)
+    return checked(thawed(value) if is_packed(<PyObject*> value) else value)
