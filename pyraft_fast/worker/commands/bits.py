@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._digest import StringView
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import BULK_BYTES_MAX
-from pyraft_fast.worker.commands.strings import shown
-from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.commands.strings import find_string, overwrite, shown, size_for_write
+from pyraft_fast.worker.data.store import Key, Store
 from pyraft_fast.worker.records import Commands, Keys
 from pyraft_fast.worker.words import Words, integer, option, raw, syntax_error
 
@@ -24,6 +25,7 @@ _NOT_TYPE: Final = (
 )
 _COUNTED_AT: Final = 2  # where the range of BITCOUNT begins
 _FIELD_BYTES_MAX: Final = 9  # that 64 bits may touch
+_SEARCH_BITS: Final = 1 << 15  # BITPOS looks at this many at a time
 _INVERTED: Final = bytes(255 - byte for byte in range(256))
 
 
@@ -54,29 +56,24 @@ def do_setbit(node: Any, words: Words) -> int:
     bit = integer(words[3], _NOT_BIT)
     if bit not in (0, 1):
         raise CommandError(_NOT_BIT)
-    old = store.find_for_write(key)
-    data = bytes_of(old)
+    size = size_for_write(store, key)
     place, mask = offset >> 3, 0x80 >> (offset & 7)
-    before = data[place] if place < len(data) else 0
+    before = _byte_at(store, key, place)
     was = 1 if before & mask else 0
-    if place >= len(data):
-        gap = bytes(place - len(data))
-        store.data.keep(key, b"".join((data, gap, bytes((mask if bit else 0,)))))
-    elif was != bit:
-        view = memoryview(data)
-        changed = bytes((before ^ mask,))
-        store.data.keep(key, b"".join((view[:place], changed, view[place + 1 :])))
-    elif type(old) is not bytes:
-        store.data.keep(key, data)  # quicker from here on
+    if place >= size or was != bit or store.kind(key) is not bytes:
+        after = before | mask if bit else before & ~mask
+        overwrite(store, key, place, bytes((after,)), as_text=False)
     return was
+
+
+def _byte_at(store: Store, key: Key, place: int) -> int:
+    return int.from_bytes(find_string(store, key).part(place, place + 1), "big")
 
 
 @COMMANDS.read("GETBIT key offset", "2.2.0", "Returns a bit.")
 def do_getbit(node: Any, words: Words) -> int:
     offset = _bit_offset(words[2])
-    data = bytes_of(node.store.find(words[1]))
-    place = offset >> 3
-    return data[place] >> (7 - (offset & 7)) & 1 if place < len(data) else 0
+    return _byte_at(node.store, words[1], offset >> 3) >> (7 - (offset & 7)) & 1
 
 
 class _Span(NamedTuple):
@@ -105,22 +102,21 @@ def _span(words: Words, at: int, size: int) -> _Span:
     return _Span(first * unit, (last + 1) * unit) if first <= last else _Span(0, 0)
 
 
-def _number(data: bytes, span: _Span) -> int:
+def _number(data: StringView, span: _Span) -> int:
     """The bits of a span as one integer."""
-    part = data[span.start >> 3 : (span.stop + 7) >> 3]
+    part = data.part(span.start >> 3, (span.stop + 7) >> 3)
     value = int.from_bytes(part, "big") >> (-span.stop & 7)
     return value & ((1 << (span.stop - span.start)) - 1) if span.start & 7 else value
 
 
 @COMMANDS.read("BITCOUNT key [start end] [BYTE|BIT]", "2.6.0", "Counts the bits that are set.")
 def do_bitcount(node: Any, words: Words) -> int:
-    value = node.store.find(words[1])
-    if value is None:
+    if not node.store.has(words[1]):
         return 0
-    data = bytes_of(value)
+    data = find_string(node.store, words[1])
     if len(words) == 3:
         raise syntax_error()
-    span = _span(words, _COUNTED_AT, len(data)) if len(words) > 3 else _Span(0, 8 * len(data))
+    span = _span(words, _COUNTED_AT, data.size) if len(words) > 3 else _Span(0, 8 * data.size)
     return _number(data, span).bit_count()
 
 
@@ -129,19 +125,19 @@ def do_bitpos(node: Any, words: Words) -> int:
     bit = integer(words[2])
     if bit not in (0, 1):
         raise CommandError("The bit argument must be 1 or 0.")
-    value = node.store.find(words[1])
-    if value is None:
+    if not node.store.has(words[1]):
         return -1 if bit else 0
-    data = bytes_of(value)
-    span = _span(words, 3, len(data)) if len(words) > 3 else _Span(0, 8 * len(data))
-    size = span.stop - span.start
-    if not size:
+    data = find_string(node.store, words[1])
+    span = _span(words, 3, data.size) if len(words) > 3 else _Span(0, 8 * data.size)
+    if span.start == span.stop:
         return -1
-    wanted = _number(data, span)
-    if not bit:
-        wanted ^= (1 << size) - 1
-    if wanted:
-        return span.stop - wanted.bit_length()
+    for start in range(span.start, span.stop, _SEARCH_BITS):
+        stop = min(start + _SEARCH_BITS, span.stop)
+        wanted = _number(data, _Span(start, stop))
+        if not bit:
+            wanted ^= (1 << (stop - start)) - 1
+        if wanted:
+            return stop - wanted.bit_length()
     return -1 if bit or len(words) > 4 else span.stop  # behind the end there are zeros
 
 
@@ -238,23 +234,23 @@ def _read_steps(words: Words) -> list[_Step]:
     return steps
 
 
-def _get(data: bytes | bytearray, step: _Step) -> int:
+def _get(data: StringView, step: _Step) -> int:
     """The integer that a step is about; what lies behind the end is zero."""
     first = step.offset >> 3
-    part = bytes(data[first : first + _FIELD_BYTES_MAX]).ljust(_FIELD_BYTES_MAX, b"\0")
+    part = data.part(first, first + _FIELD_BYTES_MAX).ljust(_FIELD_BYTES_MAX, b"\0")
     shift = 8 * _FIELD_BYTES_MAX - (step.offset & 7) - step.width
     value = int.from_bytes(part, "big") >> shift & ((1 << step.width) - 1)
     return value - (1 << step.width) if step.signed and value >> (step.width - 1) else value
 
 
-def _set(data: bytearray, step: _Step, value: int) -> None:
+def _set(store: Store, key: Key, step: _Step, value: int) -> None:
     """Put an integer where there is room for it."""
     first, last = step.offset >> 3, (step.offset + step.width - 1) >> 3
     shift = -(step.offset + step.width) & 7
     mask = (1 << step.width) - 1
-    old = int.from_bytes(data[first : last + 1], "big")
+    old = int.from_bytes(find_string(store, key).part(first, last + 1), "big")
     new = (old & ~(mask << shift)) | ((value & mask) << shift)
-    data[first : last + 1] = new.to_bytes(last + 1 - first, "big")
+    overwrite(store, key, first, new.to_bytes(last + 1 - first, "big"), as_text=False)
 
 
 def _fitted(step: _Step, value: int) -> int | None:
@@ -270,9 +266,9 @@ def _fitted(step: _Step, value: int) -> int | None:
     return low if value < low else high
 
 
-def _change(data: bytearray, step: _Step) -> int | None:
+def _change(store: Store, key: Key, step: _Step) -> int | None:
     """Do a step and return its answer."""
-    old = _get(data, step)
+    old = _get(find_string(store, key), step)
     if step.name == "GET":
         return old
     wanted = step.value + (old if step.name == "INCRBY" else 0)
@@ -281,7 +277,7 @@ def _change(data: bytearray, step: _Step) -> int | None:
     value = _fitted(step, wanted)
     if value is None:
         return None
-    _set(data, step, value)
+    _set(store, key, step, value)
     return value if step.name == "INCRBY" else old
 
 
@@ -290,7 +286,7 @@ def _only_reads(node: Any, words: Words) -> Any:
     steps = _read_steps(words)
     if any(step.name != "GET" for step in steps):
         return NotImplemented
-    data = bytes_of(node.store.find(words[1]))
+    data = find_string(node.store, words[1])
     return [_get(data, step) for step in steps]
 
 
@@ -309,13 +305,11 @@ def do_bitfield(node: Any, words: Words) -> Any:
         return answer
     store: Store = node.store
     steps = _read_steps(words)
-    old = store.find_for_write(words[1])
-    data = bytearray(bytes_of(old))
+    key = words[1]
     size = max((s.offset + s.width + 7) >> 3 for s in steps if s.name != "GET")
-    data.extend(bytes(max(0, size - len(data))))
-    answers = [_change(data, step) for step in steps]
-    store.data.keep(words[1], bytes(data))
-    return answers
+    # As in Redis, the string grows even if every step overflows and fails.
+    overwrite(store, key, max(size, size_for_write(store, key)), b"", as_text=False)
+    return [_change(store, key, step) for step in steps]
 
 
 @COMMANDS.read("BITFIELD_RO key [GET encoding offset ...]", "6.0.0", "Reads integers in a string.")

@@ -54,7 +54,7 @@ def _expire(node: Any, words: Words, unit: str, name: str) -> int:
 
 def _allow(conditions: set[str], store: Store, key: str, deadline: int) -> bool:
     """Whether a key, if it is there, may get a deadline in place of its current one."""
-    if store.find_for_write(key) is None:
+    if not store.has_for_write(key):
         return False
     current = store.deadlines.get(key)
     if current is None:
@@ -114,7 +114,7 @@ def do_pexpireat(node: Any, words: Words) -> int:
 
 def _end(store: Any, key: Any, shown: Callable[[int], int]) -> int:
     """What `shown` makes of a key's deadline; -1 without a deadline, -2 without a key."""
-    if store.find(key) is None:
+    if not store.has(key):
         return -2
     deadline = store.deadlines.get(key)
     return -1 if deadline is None else shown(deadline)
@@ -145,7 +145,7 @@ def do_pexpiretime(node: Any, words: Words) -> int:
 @COMMANDS.write("PERSIST key", "2.2.0", "Takes a key's end away.", grows=False)
 def do_persist(node: Any, words: Words) -> int:
     store, key = node.store, words[1]
-    if store.find_for_write(key) is None or key not in store.deadlines:
+    if not store.has_for_write(key) or key not in store.deadlines:
         return 0
     store.clear_ttl(key)
     return 1

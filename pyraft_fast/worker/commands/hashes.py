@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._digest import StringView
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.worker.commands import longdouble
 from pyraft_fast.worker.commands.picks import pick_key, pick_keys
@@ -26,7 +27,6 @@ from pyraft_fast.worker.words import (
     integer,
     is_int64,
     option,
-    raw,
     read_cursor,
     read_scan,
     syntax_error,
@@ -139,7 +139,7 @@ def do_hexists(node: Any, words: Words) -> int:
 @COMMANDS.read("HSTRLEN key field", "3.2.0", "Counts the bytes of a field's value.", access="")
 def do_hstrlen(node: Any, words: Words) -> int:
     value = _hash(node.store.find(words[1])).get(words[2])
-    return 0 if value is None else len(raw(shown(value)))
+    return 0 if value is None else StringView(shown(value)).size
 
 
 @COMMANDS.write(

@@ -8,7 +8,7 @@ from typing import Any, Final
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.worker.commands.picks import pick_key
-from pyraft_fast.worker.commands.strings import is_string, shown
+from pyraft_fast.worker.commands.strings import find_string
 from pyraft_fast.worker.data.codes import clone
 from pyraft_fast.worker.data.databases import LEVEL
 from pyraft_fast.worker.data.store import Key, Store
@@ -22,38 +22,35 @@ from pyraft_fast.worker.words import (
     glob,
     integer,
     option,
-    raw,
     read_cursor,
     read_scan,
     subcommand_error,
     syntax_error,
+    text,
 )
 
 COMMANDS: Final = Commands("generic")
 
 _TRIES: Final = 100  # to find a random key that is not due
 _EMBSTR_BYTES_MAX: Final = 44
+_TYPE_NAMES: Final[dict[type, str]] = {
+    str: "string", bytes: "string", int: "string", float: "string", RedisList: "list", list: "list",
+    TreeNode: "tree", dict: "hash", RedisSet: "set", SortedSet: "zset", Stream: "stream",
+}  # fmt: skip
 
 
 def type_name(value: Any) -> str:
     """Redis' name for the type of a stored value; `none` for None."""
-    if value is None:
+    return _name_of(None if value is None else type(value))
+
+
+def _name_of(kind: type | None) -> str:
+    if kind is None:
         return "none"
-    if is_string(value):
-        return "string"
-    if isinstance(value, (RedisList, list)):
-        return "list"
-    if isinstance(value, TreeNode):
-        return "tree"
-    if isinstance(value, dict):
-        return "hash"
-    if isinstance(value, RedisSet):
-        return "set"
-    if isinstance(value, SortedSet):
-        return "zset"
-    if isinstance(value, Stream):
-        return "stream"
-    return type(value).__name__
+    for base in kind.__mro__:
+        if base in _TYPE_NAMES:
+            return _TYPE_NAMES[base]
+    return kind.__name__
 
 
 @COMMANDS.write("UNLINK key ...", "4.0.0", "Removes keys.", grows=False)
@@ -68,13 +65,14 @@ def do_del(node: Any, words: Words) -> int:
 @COMMANDS.read("TOUCH key ...", "3.2.1", "Counts the keys that exist.", access="")
 @COMMANDS.read("EXISTS key ...", "1.0.0", "Counts the keys that exist.", access="")
 def do_exists(node: Any, words: Words) -> int:
-    find = node.store.find
-    return sum(find(key) is not None for key in words[1:])
+    store: Store = node.store
+    return sum(store.has(key) for key in words[1:])
 
 
 @COMMANDS.read("TYPE key", "1.0.0", "Tells the type of a key.", access="")
 def do_type(node: Any, words: Words) -> Status:
-    return Status(type_name(node.store.find(words[1])))
+    store: Store = node.store
+    return Status(_name_of(store.kind(words[1])))
 
 
 @COMMANDS.read("KEYS pattern", "1.0.0", "Returns the keys that match a pattern.")
@@ -123,7 +121,7 @@ def _rename(store: Store, old: Key, new: Key, replace: bool) -> bool:
         raise CommandError("no such key")
     if old == new:
         return replace
-    if store.find_for_write(new) is not None and not replace:
+    if store.has_for_write(new) and not replace:
         return False
     deadline = store.deadlines.get(old)
     store.delete(old)
@@ -171,7 +169,7 @@ def _give(
     store: Store, key: Key, make: Callable[[], Any], deadline: int | None, replace: bool
 ) -> bool:
     """Set a key to a value and its deadline; False where one is there that is to stay."""
-    if store.find_for_write(key) is not None and not replace:
+    if store.has_for_write(key) and not replace:
         return False
     store.put(key, make())
     if deadline is not None:
@@ -259,16 +257,13 @@ def do_scan(node: Any, words: Words) -> list[Any]:
     cursor = read_cursor(words[1])
     pattern, count, kind = read_scan(words, 2, types=True)
     after, keys = store.scans.keys(cursor, count)
-    matches = glob(pattern)
-    found = [key for key in keys if matches(key)]
-    find = store.find
-    if kind is None:
-        return [str(after), [key for key in found if find(key) is not None]]
-    live = ((key, find(key)) for key in found)
-    return [
-        str(after),
-        [key for key, value in live if value is not None and type_name(value) == kind],
-    ]
+    if pattern != "*":
+        matches = glob(pattern)
+        keys = [key for key in keys if matches(key)]
+    found = [key for key in keys if store.has(key)]
+    if kind is not None:
+        found = [key for key in found if _name_of(store.kind(key)) == kind]
+    return [str(after), found]
 
 
 @COMMANDS.read(
@@ -282,8 +277,7 @@ def do_object(node: Any, words: Words) -> Any:
         raise subcommand_error("object", words[1])
     if len(words) != 3 or name == "HELP":
         raise arity_error(f"object|{name.lower()}")
-    value = node.store.find(words[2])
-    if value is None:
+    if not node.store.has(words[2]):
         return None
     changes = node.store.changes
     if name == "IDLETIME":
@@ -298,20 +292,22 @@ def do_object(node: Any, words: Words) -> Any:
             "time to adjust."
         )
     if name == "ENCODING":
-        return encoding(value)
+        return _encoding(node.store, words[2])
     return 1  # reference
 
 
-def encoding(value: Any) -> str:
+def _encoding(store: Store, key: Key) -> str:
     """The OBJECT ENCODING word nearest to how the value is kept."""
-    kind = type_name(value)
+    kind = _name_of(store.kind(key))
     if kind != "string":
         return {"list": "quicklist", "zset": "skiplist", "stream": "stream"}.get(kind, "hashtable")
-    word = shown(value)
+    view = find_string(store, key)
+    if view.size > _EMBSTR_BYTES_MAX:
+        return "raw"
     try:
-        integer(word)
+        integer(text(view.part(0, view.size)))
     except CommandError:
-        return "embstr" if len(raw(word)) <= _EMBSTR_BYTES_MAX else "raw"
+        return "embstr"
     return "int"
 
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyraft_fast._elements import keys_at
+from pyraft_fast._elements import draw_keys, keys_at
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import ARGC_MAX
 from pyraft_fast.worker.words import OUT_OF_RANGE
@@ -36,10 +36,18 @@ def pick_places(node: Any, size: int, count: int) -> list[int]:
 
 
 def pick_keys(node: Any, elements: dict[Any, Any], count: int) -> list[Any]:
-    """Random keys of a dict; what `count` means is as above."""
+    """Random keys of a dict; `count` is as for `pick_places`.
+
+    Finding a key by its rank takes a pass over the dict once a key has been deleted. A read that
+    runs on this node alone does not have to match the others, so it skips that pass.
+    """
+    if abs(count) <= ARGC_MAX and not node.store.watches.counts():
+        drawn = draw_keys(elements, abs(count), count < 0, node.random.random)
+        if drawn is not None:
+            return drawn
     return keys_at(elements, pick_places(node, len(elements), count))
 
 
 def pick_key(node: Any, elements: dict[Any, Any]) -> Any:
-    """One random key of a dict that has some."""
-    return keys_at(elements, [int(node.random.random() * len(elements))])[0]
+    """One random key of a dict that is not empty."""
+    return pick_keys(node, elements, -1)[0]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._digest import StringView
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.limits import BULK_BYTES_MAX
 from pyraft_fast.worker.commands import longdouble
@@ -65,6 +66,33 @@ def _old(store: Store, key: Key) -> str | None:
     return shown(value)
 
 
+def find_string(store: Store, key: Key) -> StringView:
+    """The bytes of the string at a key, empty if the key is missing. Raises WrongType."""
+    view = store.data.view(key) if store.check_ttl(key) else None
+    if view is not None:
+        return view
+    value = store.find(key)
+    return StringView("" if value is None else shown(value))
+
+
+def size_for_write(store: Store, key: Key) -> int:
+    """The length of a string that is about to be written, 0 if missing. Raises WrongType."""
+    return find_string(store, key).size if store.has_for_write(key) else 0
+
+
+def overwrite(store: Store, key: Key, offset: int, patch: bytes, as_text: bool) -> None:
+    """Write `patch` into a string at `offset`, padding with zeros. Call `size_for_write` first.
+
+    The result is a str if `as_text`, otherwise bytes. A long string changes in place, unless the
+    caller still holds a view of it.
+    """
+    if not store.data.patch(key, offset, patch, as_text):
+        old = find_string(store, key)
+        before, after = old.part(0, offset), old.part(offset + len(patch), old.size)
+        data = before.ljust(offset, b"\0") + patch + after
+        store.data.keep(key, text(data) if as_text else data)
+
+
 @COMMANDS.read("GET key", "1.0.0", "Returns a string.")
 def do_get(node: Any, words: Words) -> Any:
     key = words[1]
@@ -104,11 +132,9 @@ def do_set(node: Any, words: Words) -> Any:
 def _set_with_options(store: Store, key: Key, words: Words) -> Any:
     options, unit, when = _read_options(words, 3, "set")
     deadline = deadline_of(store, when, unit, "set") if unit else None
-    old = store.find_for_write(key)
-    reply: Any = True
-    if "GET" in options:
-        reply = None if old is None else shown(old)
-    if ("NX" in options and old is not None) or ("XX" in options and old is None):
+    exists = store.has_for_write(key)
+    reply: Any = _old(store, key) if "GET" in options else True
+    if ("NX" if exists else "XX") in options:
         return reply if "GET" in options else None
     if deadline is not None and store.is_due(deadline):
         store.delete(key)
@@ -170,7 +196,7 @@ def _set_until(store: Store, words: Words, unit: str, name: str) -> bool:
 @COMMANDS.write("SETNX key value", "1.0.0", "Sets a string whose key is free.", idle=present)
 def do_setnx(node: Any, words: Words) -> int:
     store: Store = node.store
-    if store.find_for_write(words[1]) is not None:
+    if store.has_for_write(words[1]):
         return 0
     store.put(words[1], words[2])
     return 1
@@ -266,7 +292,7 @@ def do_msetnx(node: Any, words: Words) -> int:
     if len(words) % 2 == 0:
         raise arity_error("msetnx")
     store: Store = node.store
-    if any(store.find_for_write(key) is not None for key in words[1::2]):
+    if any(store.has_for_write(key) for key in words[1::2]):
         return 0
     for key, value in zip(words[1::2], words[2::2], strict=True):
         store.put(key, value)
@@ -277,19 +303,14 @@ def do_msetnx(node: Any, words: Words) -> int:
 def do_append(node: Any, words: Words) -> int:
     store: Store = node.store
     key = words[1]
-    old = _old(store, key)
-    if old is None:
+    if not store.has_for_write(key):
         store.put(key, words[2])
         return len(raw(shown(words[2])))
-    added = shown(words[2])
-    if old.isascii() and added.isascii():
-        joined, size = old + added, len(old) + len(added)
-    else:
-        both = raw(old) + raw(added)
-        joined, size = text(both), len(both)
-    _check_size(size)
-    store.data.keep(key, joined)
-    return size
+    size = find_string(store, key).size
+    added = raw(shown(words[2]))
+    _check_size(size + len(added))
+    overwrite(store, key, size, added, as_text=True)
+    return size + len(added)
 
 
 def _check_size(size: int) -> None:
@@ -299,25 +320,20 @@ def _check_size(size: int) -> None:
 
 @COMMANDS.read("STRLEN key", "2.2.0", "Counts the bytes of a string.", access="")
 def do_strlen(node: Any, words: Words) -> int:
-    value = node.store.find(words[1])
-    if value is None:
-        return 0
-    word = shown(value)
-    return len(word) if word.isascii() else len(raw(word))
+    return find_string(node.store, words[1]).size
 
 
 @COMMANDS.read("SUBSTR key start end", "1.0.0", "Returns some bytes of a string.")
 @COMMANDS.read("GETRANGE key start end", "2.4.0", "Returns some bytes of a string.")
 def do_getrange(node: Any, words: Words) -> str:
     start, end = integer(words[2]), integer(words[3])
-    value = node.store.find(words[1])
-    data = b"" if value is None else raw(shown(value))
+    view = find_string(node.store, words[1])
     if start < 0 and end < 0 and start > end:
         return ""
-    size = len(data)
+    size = view.size
     start = max(start + size, 0) if start < 0 else start
     end = max(end + size, 0) if end < 0 else end
-    return text(data[start : max(start, end + 1)])
+    return text(view.part(start, end + 1))
 
 
 @COMMANDS.write("SETRANGE key offset value", "2.2.0", "Overwrites bytes of a string.")
@@ -327,16 +343,13 @@ def do_setrange(node: Any, words: Words) -> int:
     offset = integer(words[2])
     if offset < 0:
         raise CommandError("offset is out of range")
-    old = _old(store, key)
-    data = b"" if old is None else raw(old)
+    size = size_for_write(store, key)
     patch = raw(shown(words[3]))
     if not patch:
-        return len(data)
+        return size
     _check_size(offset + len(patch))
-    data = data.ljust(offset, b"\0")
-    data = data[:offset] + patch + data[offset + len(patch) :]
-    store.data.keep(key, text(data))
-    return len(data)
+    overwrite(store, key, offset, patch, as_text=True)
+    return max(size, offset + len(patch))
 
 
 @COMMANDS.write("INCR key", "1.0.0", "Adds one to an integer.", access="RW")

@@ -108,12 +108,22 @@ class _Part(NamedTuple):
 class Databases:
     """All databases of one node. The stores of those that were never entered are not there."""
 
-    __slots__ = ("_main", "_others", "count", "first_keys", "is_noting", "once", "users")
+    __slots__ = (
+        "_main",
+        "_others",
+        "count",
+        "expired_keys",
+        "first_keys",
+        "is_noting",
+        "once",
+        "users",
+    )
 
     def __init__(self, main: Store, others: dict[Number, Store]) -> None:
         self._main = main
         self._others = others
         self.count = COUNT_FIRST  # that commands may name: the same on all nodes
+        self.expired_keys = 0  # for INFO; stores with a name are not counted
         self.is_noting = False  # the entry being applied is digested
         self.once: Any = None  # the writes that came by RAFT.ONCE; see `once`
         self.users = Users(self)

@@ -25,6 +25,9 @@ from pyraft_fast.worker.types import RedisSet, SortedSet
 SMALL: Final = 512  # elements of one key that are handed out in one go
 READ_KEYS: Final = 1 << 14  # in a call, while the order is not known: some milliseconds
 KEPT_SECONDS: Final = 3600  # without a call; some ten bytes an element
+DEFAULT_COUNT: Final = 10
+DEFAULT_PAGES: Final = 100  # with the default count, pages grow once a scan needs more than this
+DEFAULT_PAGE_MAX: Final = 250
 ORDERS_MAX: Final = 1024
 HASHES: Final = 1 << 32
 VERSIONS: Final = 1 << 31  # that a cursor of release 02851c3 tells apart
@@ -109,6 +112,10 @@ class Scans:
     ) -> tuple[int, Sequence[Any]]:
         if cursor == 0 and len(source) <= count:
             return 0, list(source)
+        if count == DEFAULT_COUNT:
+            # Each page costs a round trip to a majority, and COUNT is only a hint. Newer versions
+            # of redis-cli spell the default out, so an explicit 10 is treated the same way.
+            count = max(count, min(len(source) // DEFAULT_PAGES, DEFAULT_PAGE_MAX))
         order = self._order(name)
         go_on = self._go_on if self._store.level > 1 else self._go_on_mixed
         page = None

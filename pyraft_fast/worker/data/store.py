@@ -27,6 +27,7 @@ from collections.abc import Callable, Iterator, MutableMapping
 from typing import Any, Final
 
 from pyraft_fast import _digest
+from pyraft_fast._elements import count_between
 from pyraft_fast._entry import Packed
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import WARM_MAX
@@ -60,6 +61,8 @@ Key = Any  # clients' are str; a program's own calls may name others, such as by
 Due = tuple[int, str, Key]
 
 _HEAP_SPARE: Final = 64
+_HEAP_WALK_COST: Final = 64  # deadlines that a full pass covers in the time of one heap item
+_BYTE_DIGESTS_LEVEL: Final = 3
 COOLED_AT_ONCE: Final = 1000  # collections: some milliseconds
 DUE_MAX: Final = 1000  # keys that an entry removes because they are due: about a millisecond
 
@@ -122,6 +125,7 @@ class Store:
             self.databases = Databases(self, self._others)
         else:
             self.databases = main.databases
+            self.notes.digests_bytes = main.notes.digests_bytes
             self.chores, self.channels, self.scripts = main.chores, main.channels, main.scripts
             self.changes, self.libraries = main.changes, main.libraries
             self.watches.counts = lambda: main.watches.counts()
@@ -133,6 +137,8 @@ class Store:
         self.agreement = agreement
         self.level = agreement.level
         self.shift_ms = agreement.shift_ms
+        for store in [self, *self._others.values()]:
+            store.notes.digests_bytes = self.level >= _BYTE_DIGESTS_LEVEL
         if self.agreed is not None:
             self.agreed()
 
@@ -210,9 +216,17 @@ class Store:
     def _remove(self, key: Key) -> None:
         """Remove a key that is due."""
         del self.deadlines[key]
-        if self.data.pop(key, None) is not None:
-            self.changes.expired(key, self.number)
+        had_value = self.data.kind(key) is not None
+        if had_value or key in self.data:
+            del self.data[key]  # `pop` would unpack the value first
+        if had_value:
+            self._report_expired(key)
         self.removed += 1
+
+    def _report_expired(self, key: Key) -> None:
+        if isinstance(self.number, int):
+            self.databases.expired_keys += 1
+        self.changes.expired(key, self.number)
 
     @property
     def wall_ms(self) -> int:
@@ -262,7 +276,7 @@ class Store:
 
     def expire(self, key: Key, deadline: int) -> bool:
         """Let a key end at a deadline, at once if that is over; whether there was one."""
-        if self.find_for_write(key) is None:
+        if not self.has_for_write(key):
             return False
         if self.is_due(deadline):
             self.delete(key)
@@ -281,7 +295,7 @@ class Store:
         elif not self.check_ttl(key):
             del self.deadlines[key]  # first: in a program's handler it goes with the value
             del self.data[key]
-            self.changes.expired(key, self.number)
+            self._report_expired(key)
 
     def find(self, key: Key) -> Any:
         """The live value of a key, or None. For reads: changes nothing."""
@@ -289,6 +303,23 @@ class Store:
             return None
         value = self.data.get(key)  # as it lies there: mypyc makes it the `get` of any dict
         return self.data.live(key) if type(value) is Packed else value
+
+    def kind(self, key: Key) -> type | None:
+        """The type of a key's live value, or None. Unlike `find`, this unpacks nothing."""
+        if key in self.deadlines and not self.check_ttl(key):
+            return None
+        return self.data.kind(key)
+
+    def has(self, key: Key) -> bool:
+        """Whether a key has a live value."""
+        return self.kind(key) is not None
+
+    def has_for_write(self, key: Key) -> bool:
+        """Whether `find_for_write` finds a value, with the same effects but no string decoded."""
+        if key in self.deadlines:
+            self.drop_due(key)
+        kind = self.data.kind(key)
+        return kind is not None and (kind is str or kind is bytes or self.lend(key) is not None)
 
     def find_for_write(self, key: Key) -> Any:
         """The live value of a key, or None; what is due goes first."""
@@ -336,12 +367,25 @@ class Store:
 
     def live_count(self) -> int:
         """How many keys are not due."""
-        count = len(self.data)
-        if self.has_due:
-            data = self.data
-            known = dict.items(self.deadlines)  # past the notes, as in `set_deadline`
-            count -= sum(self.is_due(due) and key in data for key, due in known)
-        return count
+        data, now_ms, wall_ms = self.data, self.now_ms, self.wall_ms
+        if not self._has_item(now_ms, wall_ms):
+            return len(data)
+        keys: set[Key] = set()
+        if self._gather(self._heap, now_ms, keys) and self._gather(self._dates, wall_ms, keys):
+            return len(data) - sum(key in data and not self.check_ttl(key) for key in keys)
+        return len(data) - count_between(data, self.deadlines, min(-wall_ms, 0), now_ms)
+
+    def _gather(self, heap: list[Due], until_ms: int, keys: set[Key]) -> bool:
+        """Add the keys of heap items up to `until_ms`; False if a full pass would be faster."""
+        places = [0]
+        budget = len(self.deadlines) // _HEAP_WALK_COST
+        while places and budget >= 0:
+            at = places.pop()
+            if at < len(heap) and heap[at][0] <= until_ms:
+                keys.add(heap[at][2])
+                places += [2 * at + 1, 2 * at + 2]
+                budget -= 1
+        return not places
 
     @property
     def has_due(self) -> bool:
