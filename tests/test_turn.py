@@ -50,7 +50,7 @@ def play(seed: int) -> str:
 
 def test_what_is_compiled_does_what_its_sources_do() -> None:
     code = (
-        "from pyraft_fast.serving import connection\n"
+        "from pyraft_fast.serving.clients import connection\n"
         "assert connection.__file__.endswith('.so')\n"
         "from tests.test_turn import SEEDS, play\n"
         "for seed in range(SEEDS): print(play(seed))"

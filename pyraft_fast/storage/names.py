@@ -14,6 +14,7 @@ All files of a node lie in one folder and begin with `raft_<nid>_`; the node id 
     raft_<nid>_....dat.kept                            a snapshot from before the node's cluster
     raft_<nid>.lock                                    held while the node runs
     raft_<nid>.program                                 with which program the log was run
+    raft_<nid>.users                                   the users as the node last knew them
     raft_<nid>.clock                                   which time it is, on this machine as it runs
     raft_<nid>.recover/                                new files that `recover` makes
     raft_<nid>.recover-out, raft_<nid>.recover-in      it puts these in place of the old ones
@@ -126,6 +127,11 @@ def clock_name(nid: str) -> str:
 def program_name(nid: str) -> str:
     """The name of the file that says with which program the node has run its log."""
     return f"raft_{quoted(nid)}.program"
+
+
+def users_name(nid: str) -> str:
+    """The name of the file that holds a copy of the cluster's users."""
+    return f"raft_{quoted(nid)}.users"
 
 
 def load_name(nid: str) -> str:

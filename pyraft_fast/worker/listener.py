@@ -14,7 +14,7 @@ import threading
 import time
 from typing import Any, Final
 
-from pyraft_fast.errors import HandlerError, NoPerm, RaftException
+from pyraft_fast.errors import HandlerError, Loading, NoPerm, RaftException
 from pyraft_fast.protocol.replies import Map, Status
 from pyraft_fast.protocol.resp import resp_io
 from pyraft_fast.worker.acl.users import DEFAULT, Users
@@ -164,7 +164,8 @@ class Caller:
 def serve(worker: Any, node: Any, sock: socket.socket) -> None:
     """Read, run and answer the commands of one connection until either side ends it."""
     pio = worker.p.open_io(sock)
-    caller = Caller(pio, node.store.databases.users)
+    users = node.store.databases.users
+    caller = None
     try:
         while not worker.shutdown_flag:
             words = pio.read(timeout=_READ_SECONDS)
@@ -177,6 +178,10 @@ def serve(worker: Any, node: Any, sock: socket.socket) -> None:
             row = worker.table.resolve(str(words[0]))
             if isinstance(pio, resp_io):
                 pio.source = row
+            if not users.are_current.wait(_READ_SECONDS):
+                pio.write(Loading("the node has not caught up with its cluster; try again soon"))
+                continue
+            caller = caller or Caller(pio, users)
             reply = _answer(worker, node, caller, row, words)
             if not (isinstance(reply, dict) and any(name in reply for name in _CONTROL)):
                 pio.write(reply)

@@ -196,7 +196,9 @@ class Connection(Origin):
         """Take commands in order, as far as they may be taken now; returns how many were."""
         desk = self.desk
         desk.stats.commands += len(commands)
-        if self.permit is not None:
+        if desk.permissions is not None and not desk.permissions.users.are_current.is_set():
+            taken = int(desk.permissions.run_early(self, commands))
+        elif self.permit is not None:
             taken = int(desk.permissions.run(self, commands))
         else:
             taken = self.run_free(commands)

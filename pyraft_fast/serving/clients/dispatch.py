@@ -218,6 +218,8 @@ class Desk(Execution):
         connection.id = self._ids
         connection.born = connection.seen = self.clock
         self.clients[connection.id] = connection
+        if self.permissions is not None:
+            self.permissions.begin(connection)
         return None
 
     def forget(self, connection: Connection) -> None:

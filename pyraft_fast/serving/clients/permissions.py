@@ -14,11 +14,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from pyraft_fast.errors import ExecAbort, RaftException, WrongPass
+from pyraft_fast.errors import ClusterDown, ExecAbort, Loading, RaftException, WrongPass
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NO_REPLY
 from pyraft_fast.serving.clients import subscribing
 from pyraft_fast.serving.clients.dispatch import Call, crowded_out
+from pyraft_fast.serving.clients.door import Door
 from pyraft_fast.serving.clients.subscribing import LISTENING
 from pyraft_fast.serving.clients.tracking import PLACE
 from pyraft_fast.serving.clients.transactions import Transaction, as_read
@@ -52,11 +53,15 @@ class Permissions:
     """Those of one node. Loop thread only."""
 
     def __init__(
-        self, desk: Desk, versions: Versions, applier: Callable[[], Applier],
+        self, desk: Desk, door: Door, has_leader: Callable[[], bool],
+        versions: Versions, applier: Callable[[], Applier],
         describe: Callable[[Connection], str],
     ) -> None:  # fmt: skip
         self.users = users = desk.host.store.databases.users
         self._desk = desk
+        self._door, self._has_leader = door, has_leader
+        # Clients that came while the users may have been out of date, with their rules then
+        self.provisional: dict[Connection, str] = {}
         self._versions = versions
         self._applier = applier
         self._describe = describe
@@ -107,13 +112,36 @@ class Permissions:
         connection.authenticated = True
         connection.user = user.name
         connection.permit = None if user.allows_all else user
+        if not self.users.are_current.is_set():
+            self.provisional[connection] = user.encode()
 
     def begin(self, connection: Connection) -> None:
         """A client is as new."""
         self.become(connection, self.users.known[DEFAULT])
         connection.authenticated = self.users.lets_in
 
+    def review(self) -> None:
+        """The users are current now: undo what was granted under rules that have changed."""
+        provisional, self.provisional = self.provisional, {}
+        for connection, rules in provisional.items():
+            user = self.users.known.get(connection.user)
+            if user is not None and user.encode() == rules:
+                continue
+            if connection.last_command or self._desk.refuses(connection.peer) is not None:
+                connection.close()
+                connection.flush()
+            else:
+                self.begin(connection)
+
     # What may be done
+
+    def run_early(self, connection: Connection, commands: list[Words]) -> int:
+        """Take one command while the users may be out of date."""
+        if self._door.allows(commands[0], self._has_leader()):
+            return self.run(connection, commands[:1])
+        kind = Loading if self._has_leader() else ClusterDown
+        connection.reply(kind("the node has not caught up with its cluster; try again soon"))
+        return 1
 
     def run(self, connection: Connection, commands: list[Words]) -> int:
         """Take commands of a client with rules; returns how many were taken."""
@@ -245,6 +273,7 @@ class Permissions:
     def _changed(self, name: str) -> None:
         """A user has other rules, or is gone; without a name, any of them."""
         desk, known = self._desk, self.users.known
+        self._door.users_changed()
         if name in ("", DEFAULT):
             default = known[DEFAULT]
             desk.permit, desk.lets_in = None if default.allows_all else default, self.users.lets_in

@@ -175,7 +175,15 @@ class Engine:
 
     def may_look(self, name: str, password: str) -> bool:
         """Whether this user may see that."""
-        return self._host.store.databases.users.may_look(name, password)
+        return self.knows_users and self._host.store.databases.users.may_look(name, password)
+
+    @property
+    def knows_users(self) -> bool:
+        """Whether the node knows enough of the users to say who may see its status."""
+        service = self._service
+        if service is None or not service.started.done():
+            return False
+        return service.is_current or service.door.allows(["info"], service.role.serving)
 
     def reset_stats(self) -> None:
         """Zero the counters."""

@@ -18,6 +18,7 @@ from pyraft_fast.serving.callbacks import Callbacks
 from pyraft_fast.serving.clients import connection_commands, removal
 from pyraft_fast.serving.clients.connection import Herald
 from pyraft_fast.serving.clients.dispatch import Call, Desk
+from pyraft_fast.serving.clients.door import Door
 from pyraft_fast.serving.clients.permissions import Permissions
 from pyraft_fast.serving.clients.ports import Ports
 from pyraft_fast.serving.clients.silence import close_silent
@@ -32,6 +33,7 @@ from pyraft_fast.serving.process.stopping import Stopping, refusal
 from pyraft_fast.serving.replica.inner import Inner
 from pyraft_fast.serving.replica.shard import Shard, Spawn
 from pyraft_fast.settings import Settings
+from pyraft_fast.storage import names
 from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.commands.once import Once
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
@@ -70,8 +72,16 @@ class Service(Shard):
         self.desk.slow_log.choose(settings)
         inner = Inner(host, self.rows, lambda: self.applier)
         self.desk.watching = Watching(self.desk, self.versions, lambda: self.applier, inner)
+        path = names.joined(settings.folder, names.users_name(host.nid))
+        self.door = Door(host.store.databases.users, path)
+        host.store.databases.users.are_current.clear()
         self.desk.permissions = Permissions(
-            self.desk, self.versions, lambda: self.applier, connection_commands.describe
+            self.desk,
+            self.door,
+            lambda: self.role.serving,
+            self.versions,
+            lambda: self.applier,
+            connection_commands.describe,
         )
         host.store.databases.once = Once(host.store, partial(inner.carry, ONCE))
         host.store.channels.is_own = lambda: self.applier.ops is not None
@@ -109,7 +119,17 @@ class Service(Shard):
 
     # Of Shard
 
+    def currency_changed(self) -> None:
+        if self.is_current:
+            self.door.open(self.applier.members.cluster or self.cluster)
+            self.desk.permissions.review()
+        else:
+            self.door.save()
+            self.host.store.databases.users.are_current.clear()
+
     def open(self) -> None:
+        if not self.is_current:
+            self.door.begin(self.cluster)
         try:
             self._ports = Ports(self.loop, self.desk, self.settings, self._listener, self._secured)
         except OSError as error:
@@ -159,6 +179,7 @@ class Service(Shard):
             self.ask_status(self._status_came)
         self.second_passed()
         self.desk.second_passed()
+        self.door.save()
         if self._ports is not None:
             self._ports.second_passed()
         self.desk.watching.second_passed()
@@ -175,5 +196,6 @@ class Service(Shard):
         """Stop in order, see `stopping`, within about `seconds`; `stopped` is set at the end."""
         if not self.is_stopping:
             self.is_stopping = True
+            self.door.save()
             self._stop = Stopping(self, self._ports)
             self._stop.begin(seconds)

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast.errors import RaftException
+from pyraft_fast.future import Future
 from pyraft_fast.read_level import ReadLevel
 from pyraft_fast.serving.replica.origin import Origin
 
@@ -39,6 +40,22 @@ class ReadGroup:
                 origin.dirty = True
                 dirty.append(origin)
         self.origins.clear()
+
+
+class Barrier(Origin):
+    """Waits for a round and reads nothing. `future` gets True, or the error of the round."""
+
+    def __init__(self, rounds: Rounds) -> None:
+        super().__init__()
+        self.future = Future(("catch up",))
+        self.reads.append((rounds.join(self), None, None))
+
+    def settle(self) -> None:
+        error = self.reads[0][0].error
+        self.future.set(True if error is None else error)
+
+    def lapse(self, error: RaftException) -> None:
+        self.future.set(error)
 
 
 class Rounds:

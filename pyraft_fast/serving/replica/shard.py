@@ -38,6 +38,7 @@ from pyraft_fast.serving.replica.reads import ReadGate
 from pyraft_fast.serving.replica.requests import Requests
 from pyraft_fast.serving.replica.restarts import Restarts
 from pyraft_fast.serving.replica.roles import NO_ROLE, callbacks_of, line_of, shown
+from pyraft_fast.serving.replica.rounds import Barrier
 from pyraft_fast.serving.replica.rows import Rows
 from pyraft_fast.serving.replica.spare_time import SpareTime
 from pyraft_fast.serving.snapshots import saving
@@ -123,7 +124,8 @@ class Shard:
         self.cluster = 0
         self.started_ms = time.time_ns() // 1_000_000
         self.started = Future(("start",))
-        self._has_caught_up = self._is_catching_up = False
+        self.is_current = False  # it has caught up with the log since its data were replaced
+        self._barrier: Barrier | None = None
         self._fatal: tuple[int, str] | None = None
         self._taken: deque[Any] = deque()
         self._loading: Iterator[None] | None = None
@@ -269,25 +271,30 @@ class Shard:
         self.ask(future, Request("status"))
 
     def _let_write(self) -> None:
-        """Let writes leave; with commands of the program's own not before this node has run what
-        was in the log when it started: it cannot know whether it will be able to answer them.
+        """Let writes leave, if this node will be able to answer them.
+
+        A program with commands of its own knows that only when it has caught up with the log.
         """
         serving = self.role.serving and self.clocks.is_settled
-        if serving and self.versions.mine.offers and not self._has_caught_up:
-            if not self._is_catching_up:
-                self._is_catching_up = True
-                self.front.catch_up().add_done_callback(self._read_once)
-            return
-        self.proposer.set_serving(serving and not self._is_blocked)
+        if serving and not self.is_current and self._is_whole and not self.is_stopping:
+            if self.role.role == "leader":  # it has applied an entry of its own term
+                self._set_current(True)
+            elif self._barrier is None:
+                self._barrier = Barrier(self.gate.linearizable)
+                self._barrier.future.add_done_callback(self._barrier_passed)
+        may_answer = self.is_current or not self.versions.mine.offers
+        self.proposer.set_serving(serving and may_answer and not self._is_blocked)
 
-    def _read_once(self, reading: Future) -> None:
-        """A linearizable read came back, or failed: the node has all that was written before."""
-        self._has_caught_up = not isinstance(reading.value, BaseException)
-        self.loop.call_later(0 if self._has_caught_up else SWEEP_SECONDS, self._try_writes)
+    def _barrier_passed(self, done: Future) -> None:
+        self._barrier = None
+        if done.value is True and self._is_whole:
+            self._set_current(True)
+        self.loop.call_soon(self._let_write)
 
-    def _try_writes(self) -> None:
-        self._is_catching_up = False
-        self._let_write()
+    def _set_current(self, is_current: bool) -> None:
+        if is_current != self.is_current:
+            self.is_current = is_current
+            self.currency_changed()
 
     def _resend(self) -> None:
         self.proposer.resend()
@@ -349,6 +356,10 @@ class Shard:
 
     def pass_by(self) -> None:
         """The data go on behind a snapshot, and messages before that are never heard here."""
+        raise NotImplementedError
+
+    def currency_changed(self) -> None:
+        """`is_current` has changed."""
         raise NotImplementedError
 
     def ended(self) -> None:
@@ -511,6 +522,7 @@ class Shard:
         """Load a snapshot in slices; `then` is called when it is in."""
         self.saving.writer.measure(path)
         self.pass_by()
+        self._set_current(False)
         self._loading = self.applier.load(path)
         self._after_load = then
         self.front.begin_load(self.loop.time())

@@ -10,6 +10,7 @@ the log. So it holds before there is a log, and nobody can open such a node to e
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
@@ -42,8 +43,19 @@ class Users:
     """Those of one node. Loop thread only, but for `check` and `may_do_all`."""
 
     __slots__ = (
-        "_chars", "_databases", "_read", "acting", "catch_up", "denials", "known", "on_change",
-        "on_denied", "own_hashes", "propose",
+        "_chars",
+        "_databases",
+        "_pinned",
+        "_read",
+        "acting",
+        "are_current",
+        "catch_up",
+        "denials",
+        "known",
+        "on_change",
+        "on_denied",
+        "own_hashes",
+        "propose",
     )  # fmt: skip
 
     def __init__(self, databases: Databases) -> None:
@@ -54,6 +66,9 @@ class Users:
         # As clients meet them: they stay while the data of a snapshot come in.
         self.known: dict[str, User] = {DEFAULT: User(DEFAULT, FREE)}
         self.acting: User | None = None  # with whose permissions a script runs
+        self._pinned: dict[str, str] | None = None
+        self.are_current = threading.Event()  # clear while the node catches up with the log
+        self.are_current.set()
         self.denials = Denials()
         self.on_denied: Callable[[Denial], None] = nobody  # to a script
         self.on_change: Callable[[str], None] = nobody  # of one user; "": of any
@@ -137,10 +152,19 @@ class Users:
 
     # For clients
 
+    def rules(self) -> dict[str, str]:
+        """The rules of all users in the log, by name."""
+        return dict(self._store.data.pairs())
+
+    def pin(self, rules: dict[str, str] | None) -> None:
+        """Let clients meet these users while the log replays older ones; None ends that."""
+        self._pinned = rules
+        self.look()
+
     def look(self) -> None:
         """The data came from elsewhere."""
         self._chars = None
-        names = [DEFAULT, *dict.keys(self._store.data)]
+        names = [DEFAULT, *dict.keys(self._store.data), *(self._pinned or ())]
         self.known = {name: user for name in names if (user := self._shown(name)) is not None}
         self.on_change("")
 
@@ -153,7 +177,11 @@ class Users:
         self.on_change(name)
 
     def _shown(self, name: str) -> User | None:
-        user = self.find(name)
+        if self._pinned is None:
+            user = self.find(name)
+        else:
+            text = self._pinned.get(name, FREE if name == DEFAULT else None)
+            user = None if text is None else User(name, text)
         if user is None or name != DEFAULT or not self.own_hashes:
             return user
         user = User(name, user.encode())
