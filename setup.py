@@ -108,7 +108,7 @@ HANDLERS = [
 # the C compiler nearly twice as long as -O1, and spares them 5 to 15 % of their instructions.
 HOT = {
     "_ahead", "_lua", "_quorum", "_resp", "_wire",
-    "apply", "connection", "execution", "row",
+    "apply", "connection", "gate", "origin", "reader", "row",
     "driver", "following", "groups", "log", "progress", "publish", "raft", "replication", "state",
     "wal", "work",
     "engine", "running", "scripts", "store", "strings", "words",

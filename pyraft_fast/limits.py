@@ -37,9 +37,10 @@ CLIENTS_MAX: Final = 10_000
 FILES_KEPT: Final = (
     96  # open files that are not for clients: the node's own, and some of the program
 )
+INPUT_BYTES_MAX: Final = 512 * MIB  # commands that one client sends ahead of reading its answers
 OUTPUT_BYTES_MAX: Final = 256 * MIB  # unread replies of one connection, then it is closed
 DUE_BYTES_MAX: Final = 32 * MIB  # answers of writes of one connection under way, by a guess
-OUTPUT_BYTES_PAUSE: Final = 1 * MIB  # past this the connection is not read until it drains
+OUTPUT_BYTES_PAUSE: Final = 1 * MIB  # past this, commands wait until the client has read
 SUBSCRIBER_BYTES_MAX: Final = 32 * MIB  # unread by a connection that subscribes; then it is closed
 SUBSCRIPTIONS_MAX: Final = 100_000  # of one connection
 HELD_MESSAGES_MAX: Final = 100_000  # while a subscription begins; past it the connection is closed

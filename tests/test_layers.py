@@ -12,7 +12,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[1]
 PACKAGE = ROOT / "pyraft_fast"
-GROUND = {"errors", "limits", "version", "address", "read_level", "settings"}
+GROUND = {"errors", "limits", "version", "address", "passwords", "read_level", "settings"}
 CODECS = {
     "_ahead", "_dice", "_digest", "_elements", "_entry", "_glob", "_hub", "_lua", "_memory",
     "_pen", "_quorum", "_ranks", "_rdb", "_resp", "_ring", "_slot", "_wire",
@@ -23,13 +23,14 @@ LAW: dict[str, set[str]] = {
     "errors": set(),
     "limits": set(),
     "version": set(),
+    "passwords": {"errors", "limits"},
     "address": {"errors", "limits"},
     "read_level": {"errors", "limits"},
     "future": {"errors"},
     "common": {"errors", "future"},
-    "settings": {"errors", "limits", "address", "read_level", "common"},
+    "settings": {"errors", "limits", "address", "passwords", "read_level", "common"},
     "compiled": set(),
-    "security": {"errors", "limits", "settings"},
+    "security": {"errors", "limits", "passwords", "settings"},
     "core": {"errors", "limits", "compiled", "_entry", "_quorum", "_wire"},
     "storage": {"errors", "limits", "_entry", "core"},
     "link": {"errors", "limits", "_ring", "_slot", "_system", "_entry"},
@@ -86,15 +87,11 @@ BACKWARDS: dict[str, tuple[set[str], str]] = {
         {"core.leases", "core.reads"}, "parts of the state, which look at the rest",
     ),
     "serving.clients.connection": (
-        {"serving.clients.connection_commands", "serving.clients.dispatch",
-         "serving.clients.monitoring", "serving.clients.permissions",
+        {"serving.clients.connection_commands", "serving.clients.front",
+         "serving.clients.monitoring",
          "serving.clients.subscribing", "serving.clients.tracking",
          "serving.clients.tracking_commands", "serving.clients.transactions"},
         "what is done for a connection gets it as it is: a protocol would repeat all its fields",
-    ),
-    "serving.clients.dispatch": (
-        {"serving.clients.subscribing", "serving.clients.transactions"},
-        "they take commands in place of the desk, which hands itself over",
     ),
     "serving.process.service": (
         {"serving.process.stopping"}, "the steps of an end are those of the service",

@@ -17,10 +17,9 @@ import pytest
 import tests
 from pyraft_fast import _entry
 from pyraft_fast._resp import encode_command
-from pyraft_fast.errors import ClusterDown, InvariantError, RaftException
+from pyraft_fast.errors import InvariantError, RaftException
 from pyraft_fast.serving.replica.apply import RIDING, NodeFailure
 from pyraft_fast.serving.replica.bounds import bounds
-from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.rounds import Rounds
 from tests.samples import IS_LONG
 from tests.turn_script import script
@@ -232,13 +231,13 @@ def test_a_refused_group_answers_with_its_error() -> None:
     line = world.slots[0]
     line.run([["get", "ok"], ["get", "ok"]])
     world.turn_ends()
-    world.desk.loading = True  # an error needs no data
+    world.front.gate.loading = True  # an error needs no data
     world.confirm(0, True)
     world.settle()
     assert line.answered == 2
     assert ("line 0", "write", b"-CLUSTERDOWN no majority\r\n" * 2) in world.log
     assert not [entry for entry in world.log if entry[0] == "host"]
-    assert not world.desk.reading
+    assert not world.front.reader.reading
 
 
 def test_reads_of_a_turn_are_in_one_group_with_each_origin_once_in_a_row() -> None:
@@ -325,21 +324,8 @@ def test_who_still_reads_becomes_dirty_once_when_a_group_is_confirmed() -> None:
         line.run([["get", "ok"]])
     group = world.group
     group.origins[:] = [one, two, one, three]  # two was answered in another way
-    three.dirty = True
+    three.wake([])
     dirty: list[Any] = []
     group.confirm(dirty)
     assert (dirty, group.origins, group.confirmed) == ([one], [], True)
     assert (one.dirty, two.dirty) == (True, False)
-
-
-# What is missing
-
-
-def test_an_origin_of_no_kind_answers_nobody() -> None:
-    origin = Origin()
-    assert (origin.waiting, len(origin.reads), origin.batch_serial, origin.dirty) == (0, 0, -1, 0)
-    assert origin.may_read()
-    assert not origin.crowded()
-    for call in (lambda: origin.answer(1), origin.settle, lambda: origin.lapse(ClusterDown(""))):
-        with pytest.raises(NotImplementedError):
-            call()

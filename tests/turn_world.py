@@ -18,14 +18,16 @@ from pyraft_fast._hub import Stream
 from pyraft_fast.errors import ClusterDown, CommandError, TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.serving.clients.connection import Connection
-from pyraft_fast.serving.clients.dispatch import Desk
-from pyraft_fast.serving.clients.transactions import Transaction
+from pyraft_fast.serving.clients.front import Front
+from pyraft_fast.serving.clients.transactions import Transaction, discard
 from pyraft_fast.serving.replica.apply import Applier
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import Proposer
+from pyraft_fast.serving.replica.reader import Reader
 from pyraft_fast.serving.replica.rounds import ReadGroup
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.serving.replica.timing import Stopwatch, Tally
+from pyraft_fast.worker.gate import Gate
 from pyraft_fast.worker.notifications.channels import Channels
 
 LOW_BOUNDS = {
@@ -153,14 +155,12 @@ class Caller(Origin):
         self.world, self.name = world, "call"
         self.level = world.levels[0]
 
-    def answer(self, value: Any) -> None:
-        self.waiting -= 1
+    def deliver(self, value: Any, source: Any) -> None:
         self.world.log.append((self.name, "answer", shown(value)))
 
-    def settle(self) -> None:
-        self.dirty = False
+    def proceed(self) -> None:
         if self.reads:
-            self.world.desk.run_reads(self)
+            self.world.front.reader.run_reads(self)
 
 
 class World:
@@ -187,7 +187,7 @@ class World:
             channels=Channels(),
             changes=SimpleNamespace(tracking=SimpleNamespace(end=id)),
             data={},
-            databases=SimpleNamespace(first_keys={}),
+            databases=SimpleNamespace(first_keys={}, gate=Gate()),
             begin=self.noted("begin"),
             begin_read=self.noted("begin read"),
         )
@@ -196,8 +196,13 @@ class World:
             clock_ms=7, default=self.levels[0], linearizable=self.levels[0], behind=[1],
             applied=self.noted("applied"),
         )  # fmt: skip
-        loop: Any = SimpleNamespace(time=lambda: self.time, call_soon=self.due.append)
-        self.proposer = Proposer(loop, self.dirty, lambda: self.desk.resume(), self.noted("arm"))
+        loop: Any = SimpleNamespace(
+            time=lambda: self.time,
+            call_soon=self.due.append,
+            call_later=lambda _, function: self.due.append(function),
+            call_soon_threadsafe=lambda function, *args: function(*args),
+        )
+        self.proposer = Proposer(loop, self.dirty, lambda: self.front.resume(), self.noted("arm"))
         self.proposer.new_session(START, self)
         self.proposer.batches_max, self.proposer.unsent_max, self.proposer.bytes_max = 2, 3, 400
         self.proposer.set_serving(True)
@@ -210,11 +215,14 @@ class World:
             self.host, table, self.proposer, gate, self.dirty, self.noted("members"), track
         )
         self.applier.incarnation = ME
-        soon = (lambda function, *args: function(*args), lambda: None)
-        self.desk = Desk(self.host, table, self.proposer, gate, self.dirty, password, *soon)
-        self.desk.clock = self.time
-        self.desk.holder = SimpleNamespace(hold=self.hold)  # type: ignore[assignment]
-        self.desk.watching = SimpleNamespace(leave=lambda client: None)
+        reader = Reader(self.host, self.proposer, gate, table.stopwatch)
+        self.front = Front(loop, table, reader, lambda: None)
+        self.front.permissions = SimpleNamespace(
+            begin=lambda line: setattr(line.caller, "is_authenticated", password is None)
+        )
+        self.front.clock = self.time
+        self.front.reader.holder = SimpleNamespace(hold=self.hold)  # type: ignore[assignment]
+        self.front.watching = SimpleNamespace(leave=lambda client: None)
         self.call = Caller(self)
         self.lines: list[Any] = []
         self.slots = [self.connect() for _ in range(3)]
@@ -226,6 +234,7 @@ class World:
         kind, least, most = TABLE[name]
         row = Row(name, partial(self.handle, name), least, most, {name: 1})
         row.write, row.read = kind == "write", kind == "read"
+        row.before_auth = name in ("auth", "hello")
         row.idle = self.idle if name == "once" else None
         row.idle_score = 40  # its writes are taken for idle at first
         row.weigh = self.weigh if name in ("swap", "add") else None
@@ -254,7 +263,7 @@ class World:
         row = self.rows.get(name.lower())
         self.log.append(("look up", name))
         if row is not None:
-            self.desk.rows.known[name] = row
+            self.front.rows.known[name] = row
         return row
 
     def find_logged(self, offset: int, name: str) -> Any:
@@ -270,9 +279,9 @@ class World:
 
     def handle(self, name: str, subject: Any, words: list[str]) -> Any:
         what = words[1] if len(words) > 1 else "ok"
-        self.log.append((subject.name, words, self.applier.position, self.desk.reading))
+        self.log.append((subject.name, words, self.applier.position, self.front.reader.reading))
         if name == "auth":
-            subject.authenticated = True
+            subject.caller.is_authenticated = True
         elif name == "hello":
             subject.proto = 5 - subject.proto
         elif name == "level":
@@ -282,7 +291,7 @@ class World:
         elif name == "multi":
             subject.transaction = Transaction(subject)
         elif name == "discard":
-            subject.transaction = None
+            discard(subject)
         elif name == "info" and what in ("slow", "done"):
             future = Future()
             if what == "done":
@@ -295,7 +304,7 @@ class World:
         return VALUES.get(what, what)
 
     def idle(self, subject: Any, words: list[str]) -> Any:
-        self.log.append(("idle?", subject.name, words, self.desk.reading))
+        self.log.append(("idle?", subject.name, words, self.front.reader.reading))
         self.asked_idle += 1
         if self.asked_idle % 7 == 0:
             raise copy(ERRORS["raft" if self.asked_idle % 2 else "value"])
@@ -315,7 +324,7 @@ class World:
         return group
 
     def connect(self) -> Client:
-        line = Client(self.desk)
+        line = Client(self.front)
         line.name = f"line {len(self.lines)}"
         line.client = Transport(self, line)
         line.connection_made(line.client)  # type: ignore[arg-type]
@@ -385,8 +394,8 @@ class World:
         for offset, words in commands:
             row = self.rows[words[0].lower()]
             if not row.write:
-                self.desk.read(self.call, row, words)
-            elif offset or not self.desk.write_idle(self.call, row, words):
+                self.front.reader.read(self.call, row, words)
+            elif offset or not self.front.reader.write_idle(self.call, row, words):
                 try:
                     self.proposer.write(self.call, words, offset)
                 except CommandError as error:
@@ -406,12 +415,12 @@ class World:
             self.futures.popleft().set("late")
 
     def load(self, on: bool, failed: bool) -> None:
-        self.desk.loading = on
+        self.front.gate.loading = on
         if not on:
-            self.desk.go_on(Uncertain("no snapshot") if failed else None)
+            self.front.reader.go_on(Uncertain("no snapshot") if failed else None)
 
     def close(self, on: bool) -> None:
-        self.desk.closed = ClusterDown("removed") if on else None
+        self.front.gate.closed = ClusterDown("removed") if on else None
 
     def keep(self, on: bool) -> None:
         self.holding = on
@@ -437,7 +446,7 @@ class World:
     def play(self, name: str, *args: Any) -> dict[str, Any]:
         """Take a step; returns what may be noticed then."""
         self.time += 0.001
-        self.desk.clock = self.time
+        self.front.clock = self.time
         getattr(self, name)(*args)
         return self.seen()
 
@@ -456,7 +465,7 @@ class World:
     def line(self, line: Any) -> dict[str, Any]:
         plain = (
             "answered", "unanswered", "owed", "due_bytes", "unweighed", "blocked", "full", "mute",
-            "closing", "reading", "writing_paused", "authenticated", "seen", "held", "proto",
+            "closing", "reading", "writing_paused", "is_held", "seen", "held", "proto",
         )  # fmt: skip
         queued = None if line.transaction is None else len(line.transaction.commands)
         return {
@@ -470,15 +479,15 @@ class World:
 
     def seen(self) -> dict[str, Any]:
         log, self.log[:] = list(self.log), []
-        proposer, applier, stats = self.proposer, self.applier, self.desk.stats
+        proposer, applier, stats = self.proposer, self.applier, self.front.stats
         return {
             "log": log,
             "call": self.origin(self.call),
             "lines": [self.line(line) for line in self.slots],
             "dirty": len(self.dirty),
             "stats": (stats.commands, stats.bytes_in, stats.bytes_out),
-            "postponed": len(self.desk.postponed),
-            "starved": len(self.desk.starved),
+            "postponed": len(self.front.reader.postponed),
+            "starved": len(self.front.held),
             "proposer": (proposer.serial, proposer.full, proposer.pending_batches, len(self.due)),
             "open": (proposer.open.born, len(proposer.open.commands), len(proposer.open.ops)),
             "applier": (applier.index, applier.position, applier.commands, applier.log_bytes),

@@ -31,6 +31,7 @@ from pyraft_fast.serving.replica.apply import Applier, NodeFailure
 from pyraft_fast.serving.replica.consensus_link import Consensus, Events
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
 from pyraft_fast.storage.parts import hashable
+from pyraft_fast.worker.commands.once import Once
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
 
 READY: Final = b"ready"  # the program has come to the start of its node
@@ -42,10 +43,11 @@ class _Replay(Applier):
 
     def __init__(self, service: Service, track: Track) -> None:
         super().__init__(
-            service.host, service.rows, service.proposer, service.gate, service.dirty,
+            service.host, service.shard.rows, service.shard.proposer,
+            service.shard.read_queue, service.shard.dirty,
             lambda: None, track,
         )  # fmt: skip
-        self._versions = service.versions
+        self._versions = service.shard.versions
         self.missing: Counter[str] = Counter()
         self.ours = 0  # commands in the log that are the system's own
 
@@ -169,11 +171,11 @@ class Player(Engine):
         host.store.clear()
         loop = asyncio.new_event_loop()
         service = Service(host, self.settings, Callbacks(host), loop, _no_consensus)
-        service.versions.accepts_changes = True
-        service.versions.on_foreign = lambda: None
-        service.versions.look()
+        service.shard.versions.accepts_changes = True
+        service.shard.versions.look()
         applier = _Replay(service, track)
-        service.applier = applier
+        service.shard.applier = applier
+        host.store.databases.once = Once(host.store, applier.carry)
         self._service, self._ident = service, threading.get_ident()
         return applier
 

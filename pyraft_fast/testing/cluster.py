@@ -1,7 +1,7 @@
 """A cluster in the hands of a test: several nodes in one process, one log, time that is told.
 
 Nothing waits and nothing happens by itself. A command goes the way it goes on real nodes, from the
-desk of one through the log into the data of all, and its answer is there when the call returns.
+front of one through the log into the data of all, and its answer is there when the call returns.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from pyraft_fast.machines.calls import Ask, Calls
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import shape_of
 from pyraft_fast.node import RaftNode
-from pyraft_fast.serving.clients.dispatch import Call
+from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.testing.elsewhere import NotRun, elsewhere
 from pyraft_fast.testing.entries import Entries, Saved
 from pyraft_fast.testing.history import History
@@ -295,13 +295,13 @@ class Cluster:
         if self._has_majority and not replica.is_cut:
             index, now_ms = self._entries.last, _ms(self._timeline.seconds)
             self._timeline.call_soon(
-                lambda: replica.gate.came_back(context, index, now_ms, replica.applier.index)
+                lambda: replica.read_queue.came_back(context, index, now_ms, replica.applier.index)
             )
 
     def submit(self, replica: Replica, call: Call) -> None:
         """Of Log."""
         with self._working():
-            self._now(replica).desk.take_call(call)
+            self._now(replica).front.calls.submit(call)
             self._settle()
 
     def _now(self, replica: Replica) -> Replica:

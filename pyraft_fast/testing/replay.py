@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 
 from pyraft_fast.future import Future
-from pyraft_fast.serving.clients.dispatch import Call
+from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.testing.entries import Entries
 from pyraft_fast.testing.history import History
 from pyraft_fast.testing.programs import Program

@@ -1,6 +1,6 @@
 """One node of a cluster that lives in a test: the parts of a real one, without port and process.
 
-Commands go in at the desk, writes into batches, reads wait for their round, callers wait until
+Commands go in at the front, writes into batches, reads wait for their round, callers wait until
 something is there: all as in `serving.process.service`. What is left out is what a test has no use
 for: connections, clocks that differ, and nodes of other versions.
 """
@@ -16,19 +16,21 @@ from pyraft_fast.errors import ClusterDown, CommandError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.node import RaftNode
 from pyraft_fast.replay.watching import Watch
+from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.clients.connection_commands import COMMANDS
-from pyraft_fast.serving.clients.dispatch import Call, Desk
+from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.waiting import Waits
 from pyraft_fast.serving.process.engine import Engine
 from pyraft_fast.serving.process.facts import gather
 from pyraft_fast.serving.replica.apply import Applier
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import SWEEP_SECONDS, Proposer
-from pyraft_fast.serving.replica.reads import ReadGate
+from pyraft_fast.serving.replica.reader import Reader
+from pyraft_fast.serving.replica.reads import ReadQueue
 from pyraft_fast.serving.replica.roles import LETTERS, NO_ROLE
 from pyraft_fast.serving.replica.rows import Rows
 from pyraft_fast.serving.upgrades.programs import is_built_in
-from pyraft_fast.serving.upgrades.versions import Versions
+from pyraft_fast.serving.upgrades.versions import VersionOwner, Versions
 from pyraft_fast.storage.disk import OsDisk
 from pyraft_fast.storage.snapshot import write_snapshot
 from pyraft_fast.testing.history import History, Recorder
@@ -182,22 +184,20 @@ class Replica:
         self._loop = loop
         self._is_armed = False
         self.dirty: list[Origin] = []
-        versions = SameProgram(node, loop, lambda words: None, node.settings.folder)
+        versions = SameProgram(node, loop, VersionOwner(), node.settings.folder)
         self.rows = Reads(node, versions, COMMANDS)
         self.rows.history = history
-        self.proposer = Proposer(loop, self.dirty, lambda: self.desk.resume(), self._arm)
-        self.gate = ReadGate(loop, self, self.dirty, node.settings.reads, self._arm)
+        self.proposer = Proposer(loop, self.dirty, lambda: self.front.resume(), self._arm)
+        self.read_queue = ReadQueue(loop, self, self.dirty, node.settings.reads, self._arm)
         self.applier = Applier(
-            node, self.rows, self.proposer, self.gate, self.dirty, lambda: None,
+            node, self.rows, self.proposer, self.read_queue, self.dirty, lambda: None,
             Watch(node.store, Recorder(node.store, history, where, done)),
         )  # fmt: skip
         self.applier.incarnation = number
-        self.desk = Desk(
-            node, self.rows, self.proposer, self.gate, self.dirty, None, loop.call_soon,
-            lambda: None,
-        )  # fmt: skip
-        self.waits = self.rows.waits = Waits(loop, self.desk)
-        node.store.channels.is_own = lambda: self.applier.ops is not None
+        reader = Reader(node, self.proposer, self.read_queue, self.rows.stopwatch)
+        self.front = Front(loop, self.rows, reader, lambda: None)
+        self.shard = self  # it plays both parts for the engine
+        self.waits = self.rows.waits = Waits(loop, self.front)
         node.engine = Seat(self)
         program.install(node)
         if start:
@@ -232,11 +232,11 @@ class Replica:
     @property
     def handling(self) -> bool:
         """Whether a handler runs now."""
-        return self.applier.applying or self.desk.alone or self.desk.reading
+        return self.applier.applying or self.front.reader.alone or self.front.reader.reading
 
     def call(self, call: Call) -> None:
         """A command that a handler sends."""
-        self.desk.take_call(call)
+        self.front.calls.submit(call)
 
     # The log
 
@@ -244,7 +244,7 @@ class Replica:
         """There is a leader that this replica reaches, or no longer."""
         self.role = self.role._replace(serving=serving)
         self.proposer.set_serving(serving)
-        self.gate.set_serving(serving)
+        self.read_queue.set_serving(serving)
 
     def take(self, record: bytes) -> None:
         """The next entry of the log."""
@@ -274,8 +274,8 @@ class Replica:
         self._is_armed = False
         now = self._loop.time()
         self.proposer.sweep(now)
-        self.gate.sweep(now)
-        if not (self.proposer.idle and self.gate.idle):
+        self.read_queue.sweep(now)
+        if not (self.proposer.idle and self.read_queue.idle):
             self._arm()
 
     # Snapshots
@@ -295,5 +295,5 @@ class Replica:
         error = ClusterDown(f"node {self.number} was restarted")
         self.waits.end_all(error)
         self.proposer.drop_session(error)
-        self.gate.refuse_all(error)
+        self.read_queue.refuse_all(error)
         self.settle()

@@ -14,7 +14,6 @@ from __future__ import annotations
 import re
 from typing import Any, Final, TypeVar
 
-from pyraft_fast.errors import OutOfMemory
 from pyraft_fast.worker.marks import mark, marks_of
 from pyraft_fast.worker.records import OURS, WRITE
 from pyraft_fast.worker.words import Handler, Words, option
@@ -23,11 +22,6 @@ HandlerT = TypeVar("HandlerT", bound=Handler)
 _CALL: Final = re.compile(r"\bp?call\b")
 _NAMED: Final = re.compile(r"\bredis\.p?call\s*\(\s*(['\"])([\w.]+)\1")
 _FREE: Final = frozenset({"allow-oom", "no-writes"})  # flags of scripts and functions
-
-
-def out_of_memory() -> OutOfMemory:
-    """The error for a command that may need more memory than there is; in the words of Redis."""
-    return OutOfMemory("command not allowed when used memory > 'maxmemory'.")
 
 
 def no_growth(handler: HandlerT) -> HandlerT:

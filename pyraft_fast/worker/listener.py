@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import logging
 import socket
+import sys
 import threading
 import time
 from typing import Any, Final
@@ -20,6 +21,7 @@ from pyraft_fast.protocol.resp import resp_io
 from pyraft_fast.worker.acl.users import DEFAULT, Users
 from pyraft_fast.worker.admin.info import REDIS_VERSION
 from pyraft_fast.worker.admin.passwords import authenticate, greet, no_auth
+from pyraft_fast.worker.gate import Caller, Signature
 from pyraft_fast.worker.table import Row, http_error, is_http, unknown_command
 
 logger = logging.getLogger("pyraft_fast.worker")
@@ -117,26 +119,29 @@ class Listener:
             thread.join(None if until is None else max(0.0, until - time.monotonic()))
 
 
-class Caller:
+class Guest(Caller):
     """Who speaks on one connection, and how."""
 
     def __init__(self, pio: Any, users: Users) -> None:
+        super().__init__()
+        self.is_restricted = True
         self._pio = pio
         self._users = users
         self._name = DEFAULT
-        self.is_known = users.lets_in
+        self.is_authenticated = users.lets_in
 
-    def check(self) -> None:
-        """Raise NoPerm for a user who may not do everything any more, or is gone.
+    def denial(self, command: Signature, words: Any) -> RaftException | None:
+        """NoPerm for a user who may not do everything any more, or is gone.
 
         What commands do that come through a worker's own port, rules cannot tell.
         """
         user = self._users.known.get(self._name)
         if user is None or not user.allows_all:
-            raise NoPerm(
+            return NoPerm(
                 f"user '{self._name}' may not use this port: it is for users who may run every "
                 "command, with all keys and channels"
             )
+        return None
 
     def greet(self, words: Any) -> Any:
         """The reply to a command that no handler gets: AUTH, HELLO, or one that is refused."""
@@ -149,16 +154,16 @@ class Caller:
         name = words[0].lower()
         if name == "auth" and len(words) > 1:
             self._name = authenticate(words, self._users).name
-            self.is_known = True
+            self.is_authenticated = True
             return Status("OK")
         if name == "hello":
-            proto, _, user = greet(words, self._users, self.is_known)
+            proto, _, user = greet(words, self._users, self.is_authenticated)
             self._name = self._name if user is None else user.name
-            self.is_known = True
+            self.is_authenticated = True
             if proto and isinstance(self._pio, resp_io):
                 self._pio.proto = proto
             return Map({"server": "redis", "version": REDIS_VERSION, "proto": proto or 2})
-        return unknown_command(words) if self.is_known else no_auth()
+        return unknown_command(words) if self.is_authenticated else no_auth()
 
 
 def serve(worker: Any, node: Any, sock: socket.socket) -> None:
@@ -181,7 +186,7 @@ def serve(worker: Any, node: Any, sock: socket.socket) -> None:
             if not users.are_current.wait(_READ_SECONDS):
                 pio.write(Loading("the node has not caught up with its cluster; try again soon"))
                 continue
-            caller = caller or Caller(pio, users)
+            caller = caller or Guest(pio, users)
             reply = _answer(worker, node, caller, row, words)
             if not (isinstance(reply, dict) and any(name in reply for name in _CONTROL)):
                 pio.write(reply)
@@ -196,16 +201,17 @@ def serve(worker: Any, node: Any, sock: socket.socket) -> None:
         pio.close()
 
 
-def _answer(worker: Any, node: Any, caller: Caller, row: Row | None, words: Any) -> Any:
+def _answer(worker: Any, node: Any, caller: Guest, row: Row | None, words: Any) -> Any:
     """The reply to one command, errors included."""
     if (row is None or not row.fits(len(words) - 1)) and is_http(words):
         return {"quit_after_send": http_error()}
-    if row is None or not caller.is_known:
+    if row is None or not caller.is_authenticated:
         return caller.greet(words)
-    if not row.fits(len(words) - 1):
-        return row.arity_error()
+    command = Signature(row.name, row.min + 1, row.max + 1 if row.max > 0 else sys.maxsize)
+    refusal = node.store.databases.gate.admit(caller, command, words)
+    if refusal is not None:
+        return refusal
     try:
-        caller.check()
         return node.propose(words, worker.worker_offset)
     except RaftException as error:
         return error

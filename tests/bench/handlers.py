@@ -34,7 +34,7 @@ def host() -> tuple[RaftNode, Applier]:
     node.worker.handler["nothing"] = [lambda node, words: True, "we", 0, 0]
     nobody: Any = None
     applier = Applier(node, rows_of(node), nobody, nobody, [], lambda: None)
-    service: Any = SimpleNamespace(applier=applier)
+    service: Any = SimpleNamespace(shard=SimpleNamespace(applier=applier))
     node.engine._service, node.engine._ident = service, threading.get_ident()
     return node, applier
 

@@ -59,7 +59,7 @@ async def run(
     """Seconds of this thread for `total` commands over `clients` connections, `depth` deep."""
     pairs = []
     for _ in range(clients):
-        connection, sink = Connection(service.desk), Sink()
+        connection, sink = Connection(service.front), Sink()
         connection.connection_made(sink)  # type: ignore[arg-type]
         pairs.append((connection, sink))
     data = b"".join(_resp.encode_command(command(number)) for number in range(depth))

@@ -19,7 +19,7 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.limits import ANSWER_SECONDS_MAX
 from pyraft_fast.serving.callbacks import Callbacks
-from pyraft_fast.serving.clients.dispatch import Call
+from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.process.service import Service
 from pyraft_fast.serving.replica.consensus_link import Request
 from tests.serving.by_hand import TURN_SECONDS, Children, HandLoop, small_slices
@@ -60,10 +60,10 @@ class Scene:
             lambda loop, events: LateConsensus(self.log, loop, events),
         )  # fmt: skip
         self.node.engine._service = self.service
-        self.service.gate.steady_ns = lambda: int(self.loop.now * 1e9)
+        self.service.shard.read_queue.steady_ns = lambda: int(self.loop.now * 1e9)
         if dice.random() < 0.6:  # writes that change nothing are the rule
             for name in ("setnx", "lpop", "del"):
-                self.service.rows.find(name).idle_score = 48  # type: ignore[union-attr]
+                self.service.shard.rows.find(name).idle_score = 48  # type: ignore[union-attr]
         self.listener = socket.socket(socket.AF_UNIX)
         self.listener.bind("")  # in no folder: the system finds a name
         self.listener.listen(64)
@@ -108,7 +108,7 @@ class Scene:
         return op
 
     def connect(self) -> None:
-        if self.service._ports is None or len(self.clients) > 4 or self.service.is_stopping:
+        if self.service._ports is None or len(self.clients) > 4 or self.service.shard.is_stopping:
             return
         client = Client(self.address)
         self.clients.append(client)
@@ -124,7 +124,7 @@ class Scene:
             ops = [self.op() for _ in range(self.dice.choice([1, 1, 2, 5]))]
             if client.is_local:  # what the node has, and no older data
                 for op in ops:
-                    op.low = self.log.model.states[self.service.applier.index].place
+                    op.low = self.log.model.states[self.service.shard.applier.index].place
             client.send(ops, together=self.dice.random() < 0.2)
 
     def leave(self) -> None:
@@ -144,7 +144,7 @@ class Scene:
 
         def submit() -> None:
             self.service.call(Call(list(op.words), 0, future))
-            self.service.settle()
+            self.service.shard.settle()
 
         self.loop.call_soon(submit)
 
@@ -161,9 +161,9 @@ class Scene:
         future = Once((name,))
         self.asked.append(future)
         if name == "checkpoint":
-            self.service.saving.want(future, None)
+            self.service.shard.saving.want(future, None)
         else:
-            self.service.ask(future, Request(name, ["promote", "2", ""]))
+            self.service.shard.ask(future, Request(name, ["promote", "2", ""]))
 
     def other_node(self) -> None:
         """Others' clients write; what they are told is nothing that is seen here."""
@@ -175,7 +175,7 @@ class Scene:
     @property
     def may_die(self) -> bool:
         """Whether the consensus process is there, and the node would not give it up for good."""
-        recent = [at for at in self.service.restarts._deaths if self.loop.now - at <= 10]
+        recent = [at for at in self.service.shard.restarts._deaths if self.loop.now - at <= 10]
         return not self.consensus.dead and len(recent) < DEATHS_MAX
 
     def die(self) -> None:

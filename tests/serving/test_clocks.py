@@ -14,7 +14,6 @@ from pyraft_fast.serving.replica.clocks import (
     TOGETHER_MS,
     WAIT_SECONDS,
     Clocks,
-    Means,
     majority_shift,
 )
 
@@ -61,14 +60,13 @@ class Leader:
         }  # fmt: skip
         loop: Any = SimpleNamespace(time=lambda: self.now, call_later=lambda *call: None)
         host: Any = SimpleNamespace(store=self.store, log_warn=self.warned.append)
-        means = Means(
-            lambda tell: tell(self.status),
-            lambda *clock: self.clock.append(clock),
-            self.shifts.append,
-            lambda: self.others,
-            lambda: None,
+        owner: Any = SimpleNamespace(
+            ask_status=lambda tell: tell(self.status),
+            set_clock=lambda *clock: self.clock.append(clock),
+            versions=SimpleNamespace(propose_shift=self.shifts.append, shifts=lambda: self.others),
+            update_serving=lambda: None,
         )
-        self.clocks = Clocks(host, loop, means)
+        self.clocks = Clocks(host, loop, owner)
         self.clocks.voters = len(others) + 1
         self.clocks.take_part(True, True)
 

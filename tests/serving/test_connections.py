@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.serving.clients import dispatch
 from pyraft_fast.serving.replica.bounds import bounds
 from tests.serving.fake import FakeLog, FakeNode, eventually, running
 
@@ -45,7 +44,7 @@ def test_silent_clients_are_closed_where_that_is_wanted(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as silent, node.client() as waiting:
         assert silent.ask("PING") == "PONG"
         waiting.send("BLPOP queue 0")
-        clients = node.engine._service.desk.clients
+        clients = node.engine._service.front.clients
         eventually(lambda: any(client.parked for client in clients.values()))
 
         def wait_a_minute() -> None:
@@ -162,23 +161,22 @@ def test_a_client_that_closes_its_side_gets_answers_that_were_on_hold(tmp_path: 
             return True
 
     with running(tmp_path) as node, node.client() as client:
-        desk, holder = node.engine._service.desk, Holder()
-        node.in_loop(lambda: setattr(desk, "holder", holder))
+        front, holder = node.engine._service.front, Holder()
+        node.in_loop(lambda: setattr(front.reader, "holder", holder))
         client.send("PING")
         client.socket.shutdown(socket.SHUT_WR)
         while not (holder.held and holder.held[0][0].closing):
             node.in_loop(lambda: None)
         ((receiver, answer),) = holder.held
-        node.in_loop(lambda: setattr(desk, "holder", None))
+        node.in_loop(lambda: setattr(front.reader, "holder", None))
         node.in_loop(lambda: receiver.release(answer))
         assert client.reply() == "PONG"
         assert client.ended()
 
 
-def test_too_many_clients_are_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(dispatch, "CLIENTS_MAX", 2)
+def test_too_many_clients_are_told(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as one, node.client() as two:
-        one.ask("PING")
+        assert one.ask("CONFIG SET maxclients 2") == "OK"
         two.ask("PING")
         with node.client() as three:
             assert three.reply() == "-ERR max number of clients reached"
@@ -199,12 +197,12 @@ def test_a_client_that_does_not_read_is_paused_then_cut(
         lazy.send(*["GET k"] * 1000)
         for _ in range(100):
             assert client.ask("PING") == "PONG"
-        (held,) = [one for one in node.engine._service.desk.clients.values() if one.waiting]
+        (held,) = [one for one in node.engine._service.front.clients.values() if one.waiting]
         assert len(held.out) < 4 * 1024 * 1024
         assert [lazy.reply() for _ in range(1000)] == [big] * 1000
         with contextlib.suppress(OSError):
             lazy.send(*["SET k " + big[:30_000], "GET k"] * 1000)
-        while len(node.engine._service.desk.clients) > 1:
+        while len(node.engine._service.front.clients) > 1:
             assert client.ask("PING") == "PONG"
 
 
@@ -221,7 +219,7 @@ def test_a_client_that_goes_leaves_nothing_behind(tmp_path: Path) -> None:
             while not (log.kept and log.reads):
                 node.in_loop(lambda: None)
         client.close()
-        while len(node.engine._service.desk.clients) > 1:
+        while len(node.engine._service.front.clients) > 1:
             node.in_loop(lambda: None)
         log.answer_reads = True
         node.in_loop(log.commit_kept)
@@ -235,15 +233,15 @@ def test_connections_are_freed(tmp_path: Path) -> None:
     try:
         client = node.client()
         assert client.ask("SET k 1", "GET k", "PING") == ["OK", "1", "PONG"]
-        (held,) = node.engine._service.desk.clients.values()
+        (held,) = node.engine._service.front.clients.values()
         gone = weakref.ref(held.parser) if hasattr(held.parser, "__weakref__") else None
         seen = weakref.ref(held.transport) if hasattr(held.transport, "__weakref__") else gone
         del held
         client.close()
-        while node.engine._service.desk.clients:
+        while node.engine._service.front.clients:
             node.in_loop(lambda: None)
         node.in_loop(gc.collect)
         assert seen is None or seen() is None
-        assert not node.engine._service.desk.starved
+        assert not node.engine._service.front.held
     finally:
         node.engine.stop()

@@ -57,7 +57,7 @@ def scene(dice: random.Random, steps: int, clients: int) -> Iterator[tuple[int, 
 
 
 def state(node: FakeNode) -> Any:
-    return [*node.store.dump_items(), node.store.now_ms, service(node).guard.track.all]
+    return [*node.store.dump_items(), node.store.now_ms, service(node).shard.guard.track.all]
 
 
 @pytest.mark.parametrize("seed", range(4))
@@ -83,7 +83,7 @@ def test_answers_are_those_of_redis_and_all_nodes_have_the_same_data(
     for name, snapshot in (("b", (path, index)), ("c", ("", 0))):
         log.snapshot_path, log.snapshot_index = snapshot
         with running(tmp_path / name, log, digests="all") as node:
-            eventually(lambda: service(node).applier.index == len(log.records))
+            eventually(lambda: service(node).shard.applier.index == len(log.records))
             assert node.in_loop(lambda: state(node)) == wanted_state
 
 
@@ -173,7 +173,7 @@ def test_nodes_of_an_older_release_are_named(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with running(tmp_path) as node, node.client() as client:
-        monkeypatch.setattr(service(node).versions, "_older", lambda level: ["2"])
+        monkeypatch.setattr(service(node).shard.versions, "_older", lambda level: ["2"])
         client.ask("SET k v")
         answers = client.ask("SELECT 1", "FLUSHDB", "SELECT 0", "COPY k k DB 1", "GET k")
         refused = "-TRYAGAIN 'select 1' was not executed: some nodes run an older release (2)"
@@ -213,7 +213,7 @@ def test_reads_that_one_node_runs_make_no_difference(
         assert [client.line.read_response() for _ in both] == ["OK", ["a"]]
         wanted = node.in_loop(lambda: state(node))
     with running(tmp_path / "b", log, digests="all") as node:
-        eventually(lambda: service(node).applier.index == len(log.records))
+        eventually(lambda: service(node).shard.applier.index == len(log.records))
         assert node.in_loop(lambda: state(node)) == wanted
 
 

@@ -11,7 +11,7 @@ import pytest
 from pyraft_fast import _entry
 from pyraft_fast.errors import ClusterDown, TryAgain
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving.clients import dispatch
+from pyraft_fast.serving.clients import calls
 from pyraft_fast.serving.process import engine
 from pyraft_fast.serving.replica import propose, reads
 from pyraft_fast.serving.replica.bounds import bounds
@@ -53,9 +53,9 @@ def test_a_gap_is_closed_by_sending_again_in_order(tmp_path: Path) -> None:
     with running(tmp_path, log) as node:
         futures = []
         for number in range(1, 9):
-            sent = node.in_loop(lambda: node.engine._service.proposer._next_number)
+            sent = node.in_loop(lambda: node.engine._service.shard.proposer._next_number)
             futures.append(node.engine.submit(["APPEND", "k", str(number)]))
-            while node.in_loop(lambda: node.engine._service.proposer._next_number) == sent:
+            while node.in_loop(lambda: node.engine._service.shard.proposer._next_number) == sent:
                 continue
         assert [future.get(5) for future in futures] == list(range(1, 9))
         assert node.data["k"] == "12345678"
@@ -78,8 +78,8 @@ def test_without_a_leader_commands_wait_then_surely_did_not_happen(
     tmp_path: Path, impatient: None
 ) -> None:
     log = FakeLog()
-    log.role = NO_LEADER
     with running(tmp_path, log) as node, node.client() as client:
+        node.in_loop(lambda: node.consensus().events.role(NO_LEADER))
         replies = client.ask("SET k 1", "GET k", "PING")
         assert replies[0].startswith("-CLUSTERDOWN")
         assert replies[1].startswith("-TRYAGAIN")
@@ -178,7 +178,7 @@ def test_many_deaths_in_a_row_stop_the_node(tmp_path: Path) -> None:
 
         node.fail = fail  # type: ignore[method-assign]
         while not failed.is_set():
-            node.in_loop(lambda: node.engine._service.consensus and node.consensus().die())
+            node.in_loop(lambda: node.engine._service.shard.consensus and node.consensus().die())
         ((text, status),) = node.failures
         assert "5 times" in text
         assert status == 1
@@ -197,7 +197,7 @@ def test_entries_of_an_earlier_session_are_applied_and_answer_nobody(tmp_path: P
     log.append(batch.take(), 1, start=0, batch=1)
     with running(tmp_path, log) as node, node.client() as client:
         assert client.ask("INCR n") == 2
-        sessions: Any = node.engine._service
+        sessions: Any = node.engine._service.shard
         assert sessions.applier.sessions.copy() == {INCARNATION: (1, 1)}
 
 
@@ -212,7 +212,7 @@ def test_back_pressure_stops_reading_and_loses_nothing(
     with running(tmp_path, log) as node, node.client() as client, node.client() as other:
         writer = threading.Thread(target=client.send, args=["INCR n"] * 20_000)
         writer.start()
-        while not node.engine._service.proposer.full:
+        while not node.engine._service.shard.proposer.full:
             node.in_loop(lambda: None)
         assert other.ask("PING") == "PONG"
         assert len(log.proposals) == 2
@@ -257,13 +257,13 @@ def test_in_process_writes_are_refused_while_those_of_clients_would_wait(
         taken = [future.get(10) for future in futures if future not in refused]
         assert taken == list(range(1, 41))
         assert node.request_async("incr", "n").get(10) == 41
-        assert service(node).desk.calls == 0
+        assert service(node).front.calls.count == 0
 
 
 def test_in_process_commands_without_an_answer_have_a_bound(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dispatch, "CALLS_MAX", 50)
+    monkeypatch.setattr(calls, "CALLS_MAX", 50)
     monkeypatch.setattr(engine, "CALLS_MAX", 60)
     log = FakeLog()
     log.answer_reads = False
@@ -273,7 +273,7 @@ def test_in_process_commands_without_an_answer_have_a_bound(
         assert sum(future.done() for future in futures) == 50
         assert all(isinstance(future.value, TryAgain) for future in futures[50:])
         log.answer_reads = True
-        node.in_loop(service(node).gate.ask_again)
+        node.in_loop(service(node).shard.read_queue.ask_again)
         assert [future.get(10) for future in futures[:50]] == [None] * 50
         assert node.request_async("get", "n").get(10) is None
-        assert service(node).desk.calls == 0
+        assert service(node).front.calls.count == 0

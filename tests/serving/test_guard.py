@@ -33,7 +33,7 @@ def hear(node: FakeNode, nid: str, note: Report | Ask | Answer) -> None:
 
 def twin(node: FakeNode, wrong: bool = False) -> Report:
     """What another node would tell; with other data if `wrong`."""
-    guard = service(node).guard
+    guard = service(node).shard.guard
     track = guard.track
     every = track.all
     assert every is not None
@@ -56,7 +56,7 @@ def test_in_mode_all_an_answer_waits_for_the_majority(tmp_path: Path) -> None:
         client.socket.settimeout(10)
         hear(node, "2", node.in_loop(lambda: twin(node)))
         assert client.socket.recv(100) == b"+OK\r\n"
-        assert service(node).guard.facts()["digests_agreed"] == 2
+        assert service(node).shard.guard.facts()["digests_agreed"] == 2
 
 
 def test_an_answer_that_nobody_confirms_never_leaves(tmp_path: Path) -> None:
@@ -90,7 +90,7 @@ def test_a_node_in_the_minority_answers_nothing_and_fails(tmp_path: Path) -> Non
         assert client.ended(), "no answer left"
         asked = [decode(note) for nid, note in node.log.notes if nid]
         assert asked == [Ask(index, index)] * 2
-        details = service(node).guard.track.details(index)
+        details = service(node).shard.guard.track.details(index)
         hear(node, "3", Answer(index, index, [], [*details.digests[:-1], 5]))
         eventually(lambda: node.failures)
         ((text, status),) = node.failures
@@ -126,7 +126,7 @@ def test_an_inexact_difference_is_narrowed_down(tmp_path: Path) -> None:
         wrong = node.in_loop(lambda: twin(node, wrong=True))._replace(pairs=[])
         hear(node, "2", wrong)
         hear(node, "3", wrong)
-        known = service(node).guard.track.between(1, 6, 10)
+        known = service(node).shard.guard.track.between(1, 6, 10)
         theirs = [(index, digest if index < 4 else 5) for index, digest in known]
         hear(node, "2", Answer(1, 6, theirs, []))
         hear(node, "2", Answer(4, 4, [], [7]))

@@ -77,7 +77,7 @@ def test_so_do_writes_that_change_nothing(tmp_path: Path) -> None:
 
 
 def rows(node: Any) -> Any:
-    return node.engine._service.desk.rows.known
+    return node.engine._service.front.rows.known
 
 
 def test_so_do_answers_that_come_later(tmp_path: Path) -> None:

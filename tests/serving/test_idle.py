@@ -35,7 +35,7 @@ BUSY = {
 
 
 def rows(node: FakeNode) -> dict[str, Any]:
-    return service(node).desk.rows.known
+    return service(node).front.rows.known
 
 
 def look_again(node: FakeNode) -> None:
@@ -183,7 +183,7 @@ def test_a_round_that_finds_other_data_makes_it_a_write(tmp_path: Path) -> None:
         log.append_commands(["DEL", "k"])
         entries = len(log.records)
         log.answer_reads = True
-        node.in_loop(service(node).gate.ask_again)
+        node.in_loop(service(node).shard.read_queue.ask_again)
         assert [client.reply() for _ in range(6)] == [None, 1, "2", 0, None, "2"]
         assert len(log.records) == entries + 1
         assert log.records[-1].count(b"SETNX") == 2, "what was behind it went along"

@@ -31,17 +31,17 @@ def check_rest(scene: Scene) -> None:
         assert not client.open, client.open
     for future in [*(future for _, future in scene.calls), *scene.asked]:
         assert future.done(), future.cmd
-    state, applier = model.states[-1], service.applier
+    state, applier = model.states[-1], service.shard.applier
     assert applier.index == model.index
     assert scene.node.store.data == state.data
     assert scene.node.store.deadlines == state.deadlines
     assert (applier.sessions.copy(), applier.membership) == (state.sessions, state.membership)
     assert (applier.term, applier.time_ms) == (state.term, state.time_ms)
-    proposer, desk = service.proposer, service.desk
-    assert (proposer.idle, service.gate.idle, desk.calls) == (True, True, 0)
+    proposer, front = service.shard.proposer, service.front
+    assert (proposer.idle, service.shard.read_queue.idle, front.calls.count) == (True, True, 0)
     assert (proposer._sent_bytes, proposer._unsent_bytes) == (0, 0)
-    assert (desk.loading, desk.closed, desk.postponed) == (False, None, [])
-    assert service.role == scene.log.role
+    assert (front.gate.loading, front.gate.closed, front.reader.postponed) == (False, None, [])
+    assert service.shard.role == scene.log.role
 
 
 def check_end(scene: Scene) -> None:
@@ -51,7 +51,7 @@ def check_end(scene: Scene) -> None:
     for client in scene.clients:
         assert client.is_closed
         assert not client.open, client.open
-    assert not scene.service.saving.writer.busy
+    assert not scene.service.shard.saving.writer.busy
     assert not scene.children.alive
 
 
@@ -84,14 +84,14 @@ def fail(scene: Scene, how: str) -> None:
             scene.log.other_node(["set", "k0", "lack"], [UNKNOWN])
         elif how == "fatal" and number % 10 == 0:
             scene.burst()
-        if how == "fatal" and scene.service._loading is not None and not scene.consensus.dead:
+        if how == "fatal" and scene.service.shard._loading is not None and not scene.consensus.dead:
             scene.consensus.say(lambda events: events.fatal(3, "it is over"))
             while scene.consensus.deliver():
                 continue
     for _ in range(60):
         scene.step()
         assert len(scene.node.failures) <= 1
-        assert scene.service.desk.loading or not scene.node.failures
+        assert scene.service.front.gate.loading or not scene.node.failures
 
 
 def run(seed: int, folder: Path, patch: pytest.MonkeyPatch) -> Scene:

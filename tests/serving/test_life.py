@@ -116,7 +116,7 @@ def test_checkpoint_writes_what_is_applied(tmp_path: Path) -> None:
         meta = read_meta(path)
         assert meta.index == len(log.records) == node.engine.snapshot_index
         assert meta.cluster == 9
-        assert meta.sessions == node.engine._service.applier.sessions.copy()
+        assert meta.sessions == node.engine._service.shard.applier.sessions.copy()
         assert {item.key: item.deadline_ms for item in read_items(path)} == {
             "k": log.time_ms + 100_000, "list": None, "s": None,
         }  # fmt: skip
@@ -147,7 +147,7 @@ def test_by_default_a_snapshot_also_waits_for_a_log_that_is_worth_it(
     monkeypatch.setattr(snapshot, "LOG_BYTES_MIN", 100_000)
     with running(tmp_path, log) as node, node.client() as client:
         client.ask(*["INCR n"] * 60)
-        writer = node.engine._service.saving.writer
+        writer = node.engine._service.shard.saving.writer
         assert not writer.busy and log.snapshots == []
         client.ask(*["SET k " + 40_000 * "x"] * 3)
         eventually(lambda: log.snapshots)
@@ -171,7 +171,7 @@ def test_large_values_are_loaded_in_as_many_slices(tmp_path: Path) -> None:
             node.engine.submit(["SET", f"k{number}", 100_000 * "x"]).get(5)
         client.ask(*[f"SET s{number} x" for number in range(100)])
         path = node.engine.checkpoint().get(20)
-        applier = node.engine._service.applier
+        applier = node.engine._service.shard.applier
         steps = node.in_loop(lambda: len(list(applier.load(path))))
         assert steps == 6, "one for each large value, and one for all small ones"
         assert client.ask("STRLEN k4", "GET s99") == [100_000, "x"]
@@ -184,7 +184,7 @@ def test_a_few_large_values_make_a_log_long_enough(
     monkeypatch.setattr(snapshot, "LOG_BYTES_MAX", 100_000)
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k " + 40_000 * "x")
-        assert not node.engine._service.saving.writer.busy and log.snapshots == []
+        assert not node.engine._service.shard.saving.writer.busy and log.snapshots == []
         client.ask(*["SET k " + 40_000 * "x"] * 2)
         eventually(lambda: log.snapshots)
 
@@ -212,7 +212,7 @@ def test_a_snapshot_that_failed_is_due_again(
         node.in_loop(lambda: node.data.update({"odd one": {1, 2, 3}}))  # no handler may do that
         for _ in range(30):
             node.engine.submit(["INCR", "n"]).get(5)
-        writer = node.engine._service.saving.writer
+        writer = node.engine._service.shard.saving.writer
         eventually(lambda: writer.failures)
         node.engine.submit(["DEL", "odd one"]).get(5)
         eventually(lambda: not writer.busy)
@@ -292,7 +292,7 @@ def test_all_who_want_a_snapshot_meanwhile_get_the_next_one(tmp_path: Path) -> N
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k v")
-        serving = service(node)
+        serving = service(node).shard
         copy = str(tmp_path / "copy.dat")
         futures = [Future() for _ in range(50)]
         timers: list[Any] = []
@@ -319,13 +319,13 @@ def test_all_who_want_a_snapshot_meanwhile_get_the_next_one(tmp_path: Path) -> N
 def test_who_waits_for_the_next_snapshot_is_told_when_the_node_stops(tmp_path: Path) -> None:
     with running(tmp_path, FakeLog()) as node, node.client() as client:
         client.ask("SET k v")
-        serving = service(node)
+        serving = service(node).shard
         futures = [Future() for _ in range(3)]
 
         def ask_and_stop() -> None:
             for future in futures:
                 serving.saving.want(future, None)
-            serving.stop(0.0)
+            service(node).stop(0.0)
 
         serving.loop.call_soon_threadsafe(ask_and_stop)
         for future in futures[1:]:

@@ -58,8 +58,8 @@ def install(node: FakeNode, file: str, *before: list[str]) -> None:
         consensus.pump()
         log.records += [b""] * (INDEX - len(log.records))
         consensus.name(file, INDEX, 1)
-        service(node).drain()
-        assert service(node)._loading is not None
+        service(node).shard.drain()
+        assert service(node).shard._loading is not None
 
     node.in_loop(come)
 
@@ -83,7 +83,7 @@ def test_no_snapshot_is_written_of_half_loaded_data(
 ) -> None:
     with running(tmp_path / "node", log_max=3) as node:
         install(node, file, ["SET", "a", "1"], ["SET", "b", "1"], ["SET", "c", "1"])
-        assert not service(node).saving.writer.busy
+        assert not service(node).shard.saving.writer.busy
         may_end.set()
         eventually(lambda: node.engine.applied_index == INDEX)
         assert len(node.data) == 2000
@@ -96,11 +96,11 @@ def test_no_snapshot_is_written_of_an_entry_that_failed(tmp_path: Path) -> None:
             for words in (["SET", "a", "1"], ["SET", "a", "2"], ["SET", "a", "3"], ["NONE"]):
                 node.log.append_commands(words)
             node.consensus().pump()
-            service(node).drain()
+            service(node).shard.drain()
 
         node.in_loop(come)
         assert "no handler 'none'" in node.failures[0][0]
-        assert not service(node).saving.writer.busy
+        assert not service(node).shard.saving.writer.busy
 
 
 def test_what_was_in_a_snapshot_is_not_counted_off_what_came_behind_another_one(
@@ -114,19 +114,19 @@ def test_what_was_in_a_snapshot_is_not_counted_off_what_came_behind_another_one(
             for _ in range(5):
                 log.append_commands(["INCR", "n"])
             consensus.pump()
-            service(node).drain()
-            service(node).saving.write([])
+            service(node).shard.drain()
+            service(node).shard.saving.write([])
             log.records += [b""] * (INDEX - len(log.records))
             consensus.name(file, INDEX, 1)
             for _ in range(3):
                 log.append_commands(["INCR", "n"])
             consensus.pump()
-            service(node).drain()
+            service(node).shard.drain()
 
         node.in_loop(come)
         eventually(lambda: node.log.snapshots)
         eventually(lambda: node.engine.applied_index == INDEX + 3)
-        assert service(node).applier.commands == 3
+        assert service(node).shard.applier.commands == 3
 
 
 def test_a_node_that_fails_while_it_loads_serves_nothing_when_it_has(

@@ -187,18 +187,17 @@ def test_monitors_see_what_others_send(tmp_path: Path) -> None:
             other.ask("AUTH word")
             assert other.ask("MONITOR") == "OK"
             client.ask("AUTH word", 'SET key "a value"')
-            seen = [other.reply() for _ in range(3)]
-        assert seen[0].endswith('"MONITOR"')
-        assert seen[1].endswith('] "AUTH" "(redacted)"')
-        assert seen[2].endswith('] "SET" "key" "a value"')
-        assert " [0 127.0.0.1:" in seen[2]
+            seen = [other.reply() for _ in range(2)]
+        assert seen[0].endswith('] "AUTH" "(redacted)"')
+        assert seen[1].endswith('] "SET" "key" "a value"')
+        assert " [0 127.0.0.1:" in seen[1]
         eventually(lambda: not monitors(node))
         assert client.ask("GET key") == "a value"
 
 
 def monitors(node: FakeNode) -> dict[Any, None]:
     service: Any = node.engine._service
-    found: dict[Any, None] = service.desk.monitors
+    found: dict[Any, None] = service.front.monitors
     return found
 
 

@@ -116,7 +116,7 @@ def test_the_log_runs_nothing_but_writes_either(node: FakeNode, command: str) ->
     """Whatever a node lets in: all others must be safe from it."""
     words = ["raft.once", "s", "1", str(node.log.time_ms + 1), *command.split()]
     node.in_loop(lambda: (node.log.append_commands(words), node.consensus().pump()))
-    eventually(lambda: service(node).applier.index == len(node.log.records))
+    eventually(lambda: service(node).shard.applier.index == len(node.log.records))
     assert node.store.databases.enter(once.SESSIONS).data == {}
     assert not node.failures
 
@@ -126,7 +126,7 @@ def test_nothing_happens_before_the_log_knows_all_nodes(node: FakeNode) -> None:
     node.in_loop(lambda: node.store.agree(Agreement()))
     words = ["raft.once", "s", "1", str(node.log.time_ms + 1), "set", "k", "v"]
     node.in_loop(lambda: (node.log.append_commands(words), node.consensus().pump()))
-    eventually(lambda: service(node).applier.index == len(node.log.records))
+    eventually(lambda: service(node).shard.applier.index == len(node.log.records))
     assert node.data == {}
 
 
@@ -237,7 +237,7 @@ def test_all_nodes_come_to_the_same_from_log_and_snapshot(tmp_path: Path) -> Non
 
     def state(node: FakeNode) -> Any:
         items = [item for item in node.store.dump_items() if "answer" not in str(item[2])]
-        return [items, node.store.now_ms, service(node).guard.track.all]
+        return [items, node.store.now_ms, service(node).shard.guard.track.all]
 
     with start("a") as node:
         node.worker.handler["own"] = [do_own, "we", 1, 1]
@@ -255,7 +255,7 @@ def test_all_nodes_come_to_the_same_from_log_and_snapshot(tmp_path: Path) -> Non
         other.worker.handler["own"] = [do_own, "we", 1, 1]
         other.engine.start()
         try:
-            eventually(lambda n=other: service(n).applier.index == len(log.records))
+            eventually(lambda n=other: service(n).shard.applier.index == len(log.records))
             assert other.in_loop(lambda n=other: state(n)) == wanted
             if name == "b":
                 assert Writer(other).line.ask(line) == first
@@ -267,7 +267,7 @@ def test_all_nodes_come_to_the_same_from_log_and_snapshot(tmp_path: Path) -> Non
 def test_nodes_of_an_older_release_are_named(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(service(node).versions, "_older", lambda level: ["2"])
+    monkeypatch.setattr(service(node).shard.versions, "_older", lambda level: ["2"])
     node.in_loop(lambda: node.store.agree(Agreement()))
     refused = "-TRYAGAIN 'raft.once' was not executed: some nodes run an older release (2)"
     assert Writer(node).write(1, "INCR n").startswith(refused)

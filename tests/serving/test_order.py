@@ -66,7 +66,7 @@ def test_reads_wait_for_a_client_that_does_not_read(
         node.in_loop(lambda: node.data.update(large="x" * 10_000_000, small="y"))
         count = 4096  # commands are taken 1024 at a time
         client.send(*["GET small" if number % 1024 else "GET large" for number in range(count)])
-        clients = service(node).desk.clients
+        clients = service(node).front.clients
         eventually(lambda: any(client.writing_paused for client in list(clients.values())))
         sizes = [len(client.reply()) for _ in range(count)]
         assert sizes == [1 if number % 1024 else 10_000_000 for number in range(count)]
@@ -91,7 +91,7 @@ def test_writes_that_answer_much_wait_for_a_client_that_does_not_read(
         values.update(q=RedisList(long), s=RedisSet(long), z=SortedSet((m, 1.0) for m in long))
         node.in_loop(lambda: node.data.update(values))
         client.send(*[command.format(number) for number in range(count)])
-        clients = service(node).desk.clients
+        clients = service(node).front.clients
         eventually(lambda: any(client.writing_paused for client in list(clients.values())))
         replies = [str(client.reply()) for _ in range(count)]
         assert min(map(len, replies)) > 100_000
@@ -105,12 +105,12 @@ def test_small_answers_of_writes_keep_nobody_waiting(tmp_path: Path) -> None:
         node.in_loop(lambda: node.data.update(q=RedisList(map(str, range(5000)))))
         words = ["LPOP q", "LPOP q 2", "SET k v GET", "GETSET k v", "LPOP q x"] * 500
         client.send(*words)
-        (one,) = service(node).desk.clients.values()
+        (one,) = service(node).front.clients.values()
         eventually(lambda: one.waiting == len(words))
         node.in_loop(log.commit_kept)
         node.in_loop(node.consensus().pump)
         assert client.reply() == "0"
-        assert service(node).rows.failures == {}
+        assert service(node).shard.rows.failures == {}
 
 
 def test_stopping_swaps_no_answers(tmp_path: Path) -> None:
@@ -122,7 +122,7 @@ def test_stopping_swaps_no_answers(tmp_path: Path) -> None:
         eventually(lambda: log.kept)
         node.in_loop(lambda: node.consensus().events.role(NO_LEADER))
         client.send("SET unsent 2", "GET sent")
-        eventually(lambda: node.in_loop(lambda: service(node).proposer.open.ops))
+        eventually(lambda: node.in_loop(lambda: service(node).shard.proposer.open.ops))
 
         def commit() -> None:
             log.commit_kept()
@@ -145,13 +145,17 @@ def test_a_read_behind_a_younger_write_is_answered(
         monkeypatch.setattr(module, "ANSWER_SECONDS", 0.4)
     monkeypatch.setattr(reads, "GATHER_SECONDS", 0.3)  # late enough for one group
     log = FakeLog()
-    log.role = NO_LEADER
     with running(tmp_path, log) as node, node.client() as older, node.client() as client:
+        node.in_loop(lambda: node.consensus().events.role(NO_LEADER))
         older.send("GET k")
-        eventually(lambda: node.in_loop(lambda: service(node).gate.linearizable.open.origins))
+        eventually(
+            lambda: node.in_loop(lambda: service(node).shard.read_queue.linearizable.open.origins)
+        )
         time.sleep(0.1)
         client.send("SET k 1")
-        eventually(lambda: node.in_loop(lambda: service(node).proposer.serial))  # it is closed
+        eventually(
+            lambda: node.in_loop(lambda: service(node).shard.proposer.serial)
+        )  # it is closed
         client.send("GET k")
         assert older.reply().startswith("-CLUSTERDOWN")
         assert client.reply().startswith("-CLUSTERDOWN")
@@ -167,19 +171,19 @@ def test_reads_wait_until_data_is_complete(tmp_path: Path) -> None:
         client.send("SET k new")
         eventually(lambda: log.kept)
         client.send("GET k")
-        eventually(lambda: node.in_loop(lambda: service(node).gate.idle and log.reads))
+        eventually(lambda: node.in_loop(lambda: service(node).shard.read_queue.idle and log.reads))
         patient = service(node).loop.time() + 60  # reads that are held up are not refused meanwhile
-        node.in_loop(lambda: service(node).desk.begin_load(patient))
+        node.in_loop(lambda: service(node).front.reader.begin_load(patient))
         node.in_loop(log.commit_kept)
         node.in_loop(node.consensus().pump)
         assert client.reply() == "OK"
         node.in_loop(lambda: node.data.clear())
-        assert node.in_loop(lambda: len(service(node).desk.postponed)) == 1
+        assert node.in_loop(lambda: len(service(node).front.reader.postponed)) == 1
 
         def complete() -> None:
             node.data["k"] = "loaded"
-            service(node).desk.loading = False
-            service(node).desk.go_on()
+            service(node).front.gate.loading = False
+            service(node).front.reader.go_on()
 
         node.in_loop(complete)
         assert client.reply() == "loaded"
@@ -238,7 +242,7 @@ def test_answers_of_one_batch_are_bounded(
     with running(tmp_path) as node, node.client() as client:
         node.worker.handler["much"] = [lambda host, words: "x" * 100_000, "r", 0, 0]
         held: list[int] = []
-        clients = service(node).desk.clients
+        clients = service(node).front.clients
         node.worker.handler["look"] = [
             lambda host, words: held.append(max(len(c.out) for c in clients.values())), "we", 0, 0,
         ]  # fmt: skip
@@ -262,7 +266,7 @@ def test_commands_wait_outside_when_too_many_bytes_are_unanswered(
     with running(tmp_path, log) as node, node.client() as client:
         client.send("SET k 1")
         eventually(lambda: log.kept)
-        (one,) = service(node).desk.clients.values()
+        (one,) = service(node).front.clients.values()
         long = "x" * 20_000
         sending = threading.Thread(target=client.send, args=[f"ECHO {long}"] * 500)
         sending.start()

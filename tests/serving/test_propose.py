@@ -62,11 +62,6 @@ class Pipe:
         return self.behind
 
 
-class Client(Origin):
-    def answer(self, value: Any) -> None:
-        self.waiting -= 1
-
-
 class Bench:
     def __init__(self) -> None:
         self.loop = HandLoop()
@@ -79,7 +74,7 @@ class Bench:
 
     def write(self, count: int) -> None:
         for _ in range(count):
-            self.proposer.write(Client(), ["SET", "key", "value"], 0)
+            self.proposer.write(Origin(), ["SET", "key", "value"], 0)
 
     def turn(self, count: int) -> None:
         self.write(count)
@@ -208,7 +203,7 @@ def test_what_is_under_way_stays_below_its_bound_and_one_batch_alone_always_goes
     size = limits.BATCH_BYTES_SOFT  # closes a batch
     proposer.bytes_max = size * 5 // 2
     for _ in range(4):
-        proposer.write(Client(), ["SET", "key", "x" * size], 0)
+        proposer.write(Origin(), ["SET", "key", "x" * size], 0)
     bench.loop.turn()
     assert bench.pipe.numbers == [1, 2]
     for number in (1, 2):
@@ -217,7 +212,7 @@ def test_what_is_under_way_stays_below_its_bound_and_one_batch_alone_always_goes
         assert bench.pipe.numbers == list(range(1, number + 3))
     for number in (3, 4):
         proposer.applied(number)
-    proposer.write(Client(), ["SET", "key", "x" * 3 * size], 0)
+    proposer.write(Origin(), ["SET", "key", "x" * 3 * size], 0)
     assert bench.pipe.numbers == [1, 2, 3, 4, 5], "more than the bound, but alone"
 
 
@@ -228,8 +223,7 @@ class Told(Origin):
         super().__init__()
         self.answers: list[str] = []
 
-    def answer(self, value: Any) -> None:
-        self.waiting -= 1
+    def deliver(self, value: Any, source: Any) -> None:
         self.answers.append(type(value).__name__)
 
 
@@ -239,8 +233,7 @@ def test_a_read_before_a_write_is_answered_as_soon_as_without_it() -> None:
     proposer.set_serving(False)
     group = ReadGroup("linearizable")
     group.deadline = bench.loop.now + 0.5  # it has waited for long
-    reader.reads.append((group, Row("get", print, 2, 2, {}), ["get", "k"]))
-    reader.waiting = 1
+    reader.queue_read(group, Row("get", print, 2, 2, {}), ["get", "k"])
     proposer.write(reader, ["set", "k", "v"], 0)
     proposer.sweep(bench.loop.now + 0.4 - SOONER)
     assert reader.answers == []
@@ -292,7 +285,7 @@ def test_what_has_waited_longer_joins_no_batch_that_may_wait_longer() -> None:
     bench = Bench()
     bench.pipe.grows = True
     for waited in (0, 0, 2):
-        bench.proposer.write(Client(), ["set", "k", "v"], 0)
+        bench.proposer.write(Origin(), ["set", "k", "v"], 0)
         bench.proposer.open.born -= waited
         bench.loop.turn()
     assert (bench.pipe.numbers, bench.pipe.counts) == ([1, 2], [2, 1])
@@ -305,9 +298,7 @@ def waiting(bench: Bench, origin: Origin, rows: str, waited: float) -> None:
     for kind in rows:
         row = Row("name", print, 2, 2, {})
         row.read, row.write = kind == "r", kind == "w"
-        origin.reads.append((group, row, ["name", "key"]))
-    origin.waiting = len(rows)
-    origin.idle_writes = rows.count("w")
+        origin.queue_read(group, row, ["name", "key"])
 
 
 def test_who_reads_late_does_not_make_the_writes_of_others_late() -> None:
@@ -315,7 +306,7 @@ def test_who_reads_late_does_not_make_the_writes_of_others_late() -> None:
     proposer, slow, quick = bench.proposer, Told(), Told()
     proposer.write(quick, ["set", "k", "v"], 0)
     waiting(bench, slow, "w", 60.0)
-    proposer.client_read(slow)
+    slow.counts_from = proposer._loop.time()
     proposer.take_waiting(slow)
     proposer.sweep(bench.loop.now + propose.ANSWER_SECONDS - 0.1)
     assert slow.answers == quick.answers == []

@@ -13,15 +13,15 @@ from pyraft_fast.limits import READ_AGE_MS_MAX
 from pyraft_fast.link.pipe import RoleFact
 from pyraft_fast.read_level import ReadLevel, parse_level
 from pyraft_fast.serving.replica import propose, reads
-from pyraft_fast.serving.replica.reads import ReadGate
+from pyraft_fast.serving.replica.reads import ReadQueue
 from tests.serving.fake import Client, FakeLog, FakeNode, eventually, running, service
 
 NO_LEADER = RoleFact("candidate", 2, "", "", False)
 LEADER = RoleFact("leader", 2, "1", "127.0.0.1:1", True)
 
 
-def gate(node: FakeNode) -> ReadGate:
-    return service(node).gate
+def gate(node: FakeNode) -> ReadQueue:
+    return service(node).shard.read_queue
 
 
 def facts(node: FakeNode) -> dict[str, Any]:
@@ -267,7 +267,7 @@ def test_a_read_sees_the_writes_before_it_on_its_connection(tmp_path: Path, leve
         client.send("SET k 1", "GET k")  # rides with the batch
         eventually(lambda: log.kept)
         client.send("GET k")  # behind a batch that is under way
-        eventually(lambda: node.in_loop(lambda: service(node).desk.stats.commands) >= 5)
+        eventually(lambda: node.in_loop(lambda: service(node).front.stats.commands) >= 5)
         node.in_loop(log.commit_kept)
         node.in_loop(node.consensus().pump)
         assert [client.reply() for _ in range(3)] == ["OK", "1", "1"]
@@ -389,7 +389,7 @@ def test_fresh_data_is_not_served_while_a_snapshot_is_loaded(tmp_path: Path) -> 
         client.ask("GET k")
 
         def begin() -> None:
-            service(node).desk.loading = True
+            service(node).front.gate.loading = True
             node.data.clear()
 
         node.in_loop(begin)
@@ -398,8 +398,8 @@ def test_fresh_data_is_not_served_while_a_snapshot_is_loaded(tmp_path: Path) -> 
 
         def complete() -> None:
             node.data["k"] = "loaded"
-            service(node).desk.loading = False
-            service(node).desk.go_on()
+            service(node).front.gate.loading = False
+            service(node).front.reader.go_on()
 
         node.in_loop(complete)
         assert call.get(5) == client.ask("GET k") == "loaded"

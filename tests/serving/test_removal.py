@@ -136,8 +136,8 @@ def test_a_refusal_is_for_what_waits_and_not_for_later_reads(tmp_path: Path, rea
         assert service is not None
 
         def load(loading: Iterator[None] | None) -> None:
-            service._loading = loading
-            service.desk.loading = loading is not None
+            service.shard._loading = loading
+            service.front.gate.loading = loading is not None
 
         node.in_loop(lambda: load(iter(())))
         call = node.in_loop(lambda: node.engine.submit(("get", "key")))

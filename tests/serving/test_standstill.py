@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from pyraft_fast.serving.upgrades.standstill import Means, Standstill, Unable
+from pyraft_fast.serving.upgrades.standstill import Standstill, Unable
 from pyraft_fast.worker.data.agreement import Meaning
 
 
@@ -23,10 +23,12 @@ class Scene:
             log_warn=self.said.append, log_error=self.said.append, store=SimpleNamespace(level=2)
         )
         loop: Any = SimpleNamespace(time=lambda: self.now, call_later=self.later)
-        means = Means(
-            lambda: self.done.append("on"), self.done.append, lambda text, _: self.said.append(text)
+        owner: Any = SimpleNamespace(
+            go_on=lambda: self.done.append("on"),
+            fetch=self.done.append,
+            fail=lambda text, _: self.said.append(text),
         )
-        self.standstill = Standstill(host, loop, self.versions, means)
+        self.standstill = Standstill(host, loop, self.versions, owner)
         self.standstill.begin(Unable(50, "price", self.versions.foreign["price"]))
 
     def later(self, seconds: float, call: Any) -> Any:

@@ -24,7 +24,7 @@ def stopping(node: FakeNode) -> threading.Thread:
     """Begin to stop; returns when the node takes no more commands."""
     thread = threading.Thread(target=node.engine.stop)
     thread.start()
-    eventually(lambda: node.in_loop(lambda: service(node).desk.closed))
+    eventually(lambda: node.in_loop(lambda: service(node).front.gate.closed))
     return thread
 
 
@@ -39,7 +39,9 @@ def test_what_is_under_way_is_answered_and_the_rest_refused(tmp_path: Path) -> N
         other.ask("PING")
         client.send("INCR n", "GET n")
         call = node.engine.submit(["INCR", "n"])
-        eventually(lambda: len(log.kept) == 1 and node.in_loop(lambda: service(node).desk.calls))
+        eventually(
+            lambda: len(log.kept) == 1 and node.in_loop(lambda: service(node).front.calls.count)
+        )
         thread = stopping(node)
         client.send("INCR n", "GET n")
         assert other.ask("INCR n", "MULTI", "INCR n", "EXEC", "PING") == [
@@ -87,7 +89,7 @@ def test_what_nobody_can_be_sent_is_refused_at_once(tmp_path: Path) -> None:
         client.ask("PING")
         node.in_loop(lambda: node.consensus().events.role(NO_LEADER))
         client.send("SET k 1", "GET k")
-        eventually(lambda: node.in_loop(lambda: service(node).proposer.open.ops))
+        eventually(lambda: node.in_loop(lambda: service(node).shard.proposer.open.ops))
         began = time.monotonic()
         node.engine.stop()
         assert time.monotonic() - began < propose.ANSWER_SECONDS, "nobody waits for an answer"

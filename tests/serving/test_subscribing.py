@@ -151,7 +151,7 @@ def test_who_does_not_read_is_cut_off_and_others_hear_on(
             assert sent < 1000
         assert quick.reply() == ["message", "a", text]
         assert sent * len(text) > 3 << 20
-        eventually(lambda: len(service(node).desk.clients) == 2)
+        eventually(lambda: len(service(node).front.clients) == 2)
         assert "too many unread answers" in caplog.text
         slow.close()
         quick.close()
@@ -162,10 +162,10 @@ def test_who_would_miss_messages_is_told_by_the_end_of_the_connection(tmp_path: 
     write_snapshot(path, Meta(9, 40, 1, 1, b"", {}, 0), [])
     with running(tmp_path / "node") as node, node.client() as other:
         with listening(node, "SUBSCRIBE a") as ear:
-            node.in_loop(lambda: service(node)._load(path, lambda: None))
+            node.in_loop(lambda: service(node).shard._load(path, lambda: None))
             assert ear.ended()
         assert any("closes 1 clients that subscribe" in line for line in node.lines)
-        eventually(lambda: not service(node).desk.loading)
+        eventually(lambda: not service(node).front.gate.loading)
         assert other.ask("PUBSUB CHANNELS") == []
 
 
@@ -258,13 +258,13 @@ def test_clients_that_listen_are_shown_and_may_be_silent(tmp_path: Path) -> None
             assert " sub=2 psub=1 ssub=0 multi=-1 " in shown
             info = client.ask("INFO stats")
             assert "pubsub_channels:2\r\npubsub_patterns:1\r\n" in info
-            desk = service(node).desk
-            node.in_loop(lambda: subscribing_only_stays(desk))
+            front = service(node).front
+            node.in_loop(lambda: subscribing_only_stays(front))
             assert client.ended()
             assert ear.ask("PING") == ["pong", ""]
 
 
-def subscribing_only_stays(desk: Any) -> None:
-    from pyraft_fast.serving.clients.silence import close_silent
-
-    close_silent(desk.clients.values(), desk.clock + 100, 1)
+def subscribing_only_stays(front: Any) -> None:
+    for client in front.clients.values():
+        client.seen -= 100
+    front.second_passed(1)

@@ -182,14 +182,14 @@ def test_another_connection_may_be_told(tmp_path: Path) -> None:
         assert ear.reply() == ["message", "__redis__:invalidate", None]
         assert f" redir={number} " in client.ask("CLIENT LIST")
         ear.close()
-        eventually(lambda: len(service(node).desk.clients) == 1)
+        eventually(lambda: len(service(node).front.clients) == 1)
         client.ask("GET a", "SET a 2")
         assert client.ask("CLIENT TRACKINGINFO")[1] == ["on", "broken_redirect"]
         with Cacher(node.engine.port, "HELLO 3") as other, node.client() as third:
             number = third.ask("CLIENT ID")
             other.ask(f"CLIENT TRACKING ON REDIRECT {number}", "GET a")
             third.ask("QUIT")
-            eventually(lambda: len(service(node).desk.clients) == 2)
+            eventually(lambda: len(service(node).front.clients) == 2)
             client.ask("SET a 3")
             assert other.take() == [["tracking-redir-broken", number]]
 
@@ -247,11 +247,11 @@ def test_what_a_further_worker_writes_is_told(tmp_path: Path) -> None:
 def test_nothing_is_kept_of_clients_that_are_gone(tmp_path: Path) -> None:
     """A key that never changes may have had any number of readers."""
     with running(tmp_path) as node, Cacher(node.engine.port, "CLIENT TRACKING ON") as stays:
-        desk = service(node).desk
+        front = service(node).front
 
         def known() -> int:
             tracked = [one for one in gc.get_objects() if type(one) is tracking.Tracked]
-            return sum(one.connection.desk is desk for one in tracked)
+            return sum(one.connection.front is front for one in tracked)
 
         with Cacher(node.engine.port, "HELLO 3", "CLIENT TRACKING ON", "GET a"):
             assert known() == 2
@@ -274,8 +274,8 @@ def test_who_misses_entries_is_told_to_forget_all(tmp_path: Path) -> None:
     write_snapshot(path, Meta(9, 40, 1, 1, b"", {}, 0), [])
     with running(tmp_path / "node") as node, Cacher(node.engine.port) as cacher:
         cacher.ask("HELLO 3", "CLIENT TRACKING ON", "GET a")
-        node.in_loop(lambda: service(node)._load(path, lambda: None))
-        eventually(lambda: not service(node).desk.loading)
+        node.in_loop(lambda: service(node).shard._load(path, lambda: None))
+        eventually(lambda: not service(node).front.gate.loading)
         assert cacher.take() == [["invalidate", None]]
         lost = RoleFact("candidate", 2, "", "", False)
         node.in_loop(lambda: node.consensus().events.role(lost))
@@ -287,7 +287,7 @@ def test_without_such_clients_handlers_run_as_they_are(tmp_path: Path) -> None:
 
         def is_plain() -> bool:
             client.ask("SET a 1")
-            return service(node).rows.logged["SET"].function is strings.do_set
+            return service(node).shard.rows.logged["SET"].function is strings.do_set
 
         assert is_plain()
         with Cacher(node.engine.port, "HELLO 3", "CLIENT TRACKING ON"):

@@ -136,15 +136,15 @@ def test_a_transaction_may_be_as_long_as_one_entry(tmp_path: Path) -> None:
 
 def test_a_transaction_waits_for_room(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
-        proposer = service(node).proposer
+        proposer = service(node).shard.proposer
         client.ask("SET k 1", "MULTI", "INCR k")
         node.in_loop(lambda: setattr(proposer, "full", True))
         client.send("EXEC")
-        eventually(lambda: service(node).desk.starved)
+        eventually(lambda: service(node).front.held)
 
         def relieve() -> None:
             proposer.full = False
-            service(node).desk.resume()
+            service(node).front.resume()
 
         node.in_loop(relieve)
         assert client.reply() == [2]
@@ -186,7 +186,7 @@ def test_a_client_that_leaves_behind_its_exec_disturbs_nobody(tmp_path: Path) ->
         with node.client() as client:
             client.send("MULTI", "GET k", "INCR k", "EXEC")
             eventually(lambda: log.kept)
-        eventually(lambda: len(service(node).desk.clients) == 1)
+        eventually(lambda: len(service(node).front.clients) == 1)
         node.in_loop(log.commit_kept)
         node.in_loop(node.consensus().pump)
         assert other.ask("GET k") == "2"
@@ -246,8 +246,8 @@ def test_a_client_that_leaves_before_exec_leaves_nothing(tmp_path: Path) -> None
     with running(tmp_path) as node:
         with node.client() as client:
             client.ask("MULTI", "SET k 1")
-            (connection,) = service(node).desk.clients.values()
-        eventually(lambda: not service(node).desk.clients)
+            (connection,) = service(node).front.clients.values()
+        eventually(lambda: not service(node).front.clients)
         assert connection.transaction is None
 
 
@@ -261,7 +261,7 @@ def test_a_node_that_stops_refuses_more_than_a_batch_has_room_for(
         client.ask("SET k 1")
         log.answer_reads = False
         client.send("GET k", "CLIENT GETNAME", *["INCR k"] * 100)
-        eventually(lambda: len(log.reads) > 0 and not service(node).gate.idle)
+        eventually(lambda: len(log.reads) > 0 and not service(node).shard.read_queue.idle)
         stopping = threading.Thread(target=node.engine.stop)
         stopping.start()
         told = [client.reply() for _ in range(102)]

@@ -72,8 +72,8 @@ def test_a_user_does_what_rules_allow_and_nothing_else(node: FakeNode) -> None:
 def test_who_may_do_everything_is_not_looked_at(node: FakeNode) -> None:
     user_of(node, "~* &* +@all", "admin")
     user_of(node, "~* &* +@all -get", "other")
-    clients = node.in_loop(lambda: list(service(node).desk.clients.values()))
-    permits = {one.user: one.permit for one in clients}
+    clients = node.in_loop(lambda: list(service(node).front.clients.values()))
+    permits = {one.caller.user.name: one.caller.is_restricted or None for one in clients}
     assert permits["default"] is permits["admin"] is None
     assert permits["other"] is not None
 

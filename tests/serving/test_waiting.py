@@ -52,7 +52,7 @@ def test_who_cannot_give_back_is_told_what_happened_while_the_node_stops(tmp_pat
         begin_to_take(node, waiter, "BLMOVE queue other LEFT LEFT 0")
         stop = threading.Thread(target=node.engine.stop)
         stop.start()
-        eventually(lambda: service(node).is_stopping)
+        eventually(lambda: service(node).shard.is_stopping)
         node.in_loop(lambda: take(node))
         assert waiter.reply() == "x"
         stop.join()
@@ -62,7 +62,7 @@ def test_an_element_is_put_back_when_there_is_a_leader_again(tmp_path: Path) -> 
     with running(tmp_path) as node:
         with node.client() as waiter:
             begin_to_take(node, waiter)
-        proposer = service(node).proposer
+        proposer = service(node).shard.proposer
         eventually(lambda: not service(node).waits.waiters)
         leader = node.log.role
 
@@ -81,9 +81,9 @@ def test_an_element_is_put_back_when_there_is_a_leader_again(tmp_path: Path) -> 
 def test_what_comes_while_an_answer_is_on_hold_is_not_missed(tmp_path: Path) -> None:
     agreed = 0
     with running(tmp_path) as node, node.client() as waiter, node.client() as client:
-        desk = service(node).desk
+        front = service(node).front
         holder = Holder(service(node).loop, lambda: 1, lambda: agreed, lambda: None)
-        desk.holder = holder
+        front.reader.holder = holder
         waiter.send("BLPOP queue 0")
         eventually(lambda: not holder.idle)
         client.send("RPUSH queue x")

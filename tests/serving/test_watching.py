@@ -192,7 +192,7 @@ def test_who_loads_a_snapshot_or_runs_the_log_again_comes_to_the_same_verdict(
     for name, snapshot in (("b", (path, index)), ("c", ("", 0))):
         log.snapshot_path, log.snapshot_index = snapshot
         with running(tmp_path / name, log) as node:
-            eventually(lambda: service(node).applier.index == len(log.records))
+            eventually(lambda: service(node).shard.applier.index == len(log.records))
             assert state(node) == wanted
 
 
@@ -226,7 +226,7 @@ def test_a_program_s_own_commands_and_dice_work_inside(tmp_path: Path) -> None:
     again = build("b")
     again.engine.start()
     try:
-        eventually(lambda: service(again).applier.index == len(log.records))
+        eventually(lambda: service(again).shard.applier.index == len(log.records))
         assert state(again) == wanted
     finally:
         again.engine.stop()
@@ -238,7 +238,7 @@ def test_reads_that_one_node_runs_make_no_difference(tmp_path: Path) -> None:
     fill = "for i=1,1100 do redis.call('sadd',KEYS[1]..i,'x') redis.call('sadd','s',i) end"
 
     def digest(node: FakeNode) -> Any:
-        return service(node).guard.track.all
+        return service(node).shard.guard.track.all
 
     with running(tmp_path / "a", log, digests="all") as node:
         with talkers(node.engine.port, 2) as (one, other):
@@ -254,10 +254,10 @@ def test_reads_that_one_node_runs_make_no_difference(tmp_path: Path) -> None:
             assert one.line.read_response() == "OK"
             assert len(one.line.read_response()) == 1100
             assert not ended(other, "done")
-        eventually(lambda: service(node).applier.index == len(log.records))
+        eventually(lambda: service(node).shard.applier.index == len(log.records))
         wanted = digest(node)
     with running(tmp_path / "b", log, digests="all") as node:
-        eventually(lambda: service(node).applier.index == len(log.records))
+        eventually(lambda: service(node).shard.applier.index == len(log.records))
         assert digest(node) == wanted
         assert node.data["done"] == "1"
 
@@ -302,7 +302,7 @@ def test_nodes_of_an_older_release_are_named(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with running(tmp_path) as node, talkers(node.engine.port, 1) as (client,):
-        monkeypatch.setattr(service(node).versions, "_older", lambda level: ["2"])
+        monkeypatch.setattr(service(node).shard.versions, "_older", lambda level: ["2"])
         node.in_loop(lambda: node.store.agree(Agreement()))
         refused = "-'watch' was not executed: some nodes run an older release (2)"
         assert client.ask("WATCH k").startswith(refused)

@@ -8,7 +8,7 @@ from tests.simulator.bug import Bug, bug
 
 _APPLIER: Final = "serving.replica.apply:Applier."
 _PROPOSER: Final = "serving.replica.propose:Proposer."
-_GATE: Final = "serving.replica.reads:ReadGate."
+_GATE: Final = "serving.replica.reads:ReadQueue."
 _JUDGE: Final = "serving.replica.sessions:Sessions.judge"
 _CLOCK: Final = '__import__("pyraft_fast.serving.replica.shard", fromlist=["time"]).time'
 _OWN: Final = (

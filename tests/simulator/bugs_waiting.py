@@ -30,7 +30,7 @@ WAITING: Final[list[Bug]] = [
     bug(
         "asleep-behind-snapshot",
         "who waits is not told of what a snapshot brought",
-        ("serving.replica.shard:Shard._load_step", "self.waits.all_touched()", "pass"),
+        ("serving.replica.shard:Shard._load_step", "self._owner.waits.all_touched()", "pass"),
         seeds=10,
     ),
 ]
@@ -42,14 +42,14 @@ MESSAGES: Final[list[Bug]] = [
         (
             "worker.commands.publishing:do_publish",
             "= node.store.channels.publish(",
-            "= node.service.role.serving and node.store.channels.publish(",
+            "= node.service.shard.role.serving and node.store.channels.publish(",
         ),
         seeds=40,
     ),
     bug(
         "passed-by-in-silence",
         "who goes on behind a snapshot keeps subscribers that have missed messages",
-        ("serving.process.service:Service.pass_by", "close_all(", "(lambda *_: None)("),
+        ("serving.process.service:Service.entries_skipped", "close_all(", "(lambda *_: None)("),
         seeds=40,
     ),
     bug(
@@ -57,8 +57,8 @@ MESSAGES: Final[list[Bug]] = [
         "a subscription begins before its node has what was acknowledged",
         (
             "serving.clients.subscribing:subscribe",
-            "desk.catch_up().add_done_callback(",
-            "(lambda _: desk.call_soon(_begin, connection, words, None))(",
+            "front.reader.catch_up().add_done_callback(",
+            "(lambda _: front.loop.call_soon(_begin, connection, words, None))(",
         ),
         seeds=40,
     ),

@@ -9,7 +9,7 @@ from pyraft_fast._resp import ReplyParser
 from pyraft_fast.errors import SURELY_NOT, RaftException, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.read_level import parse_level
-from pyraft_fast.serving.clients.dispatch import Call
+from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
 from pyraft_fast.worker.data.watches import EXEC, WATCH
 from tests.core.invariants import require
@@ -181,19 +181,19 @@ class Clients:
             self._watch(machine, list(words[1:]))
         elif not offset or service.host.store.level > 1:
             service.call(Call(list(words), offset, Future(words)))
-        service.settle()
+        service.shard.settle()
 
     def _watch(self, machine: Machine, keys: list[str]) -> None:
         """Watch keys; a little later write if none has changed, as each node finds for itself."""
         service = machine.service
         self.watches += 1
-        name = [service.applier.incarnation, service.proposer.start, -self.watches]
+        name = [service.shard.applier.incarnation, service.shard.proposer.start, -self.watches]
         writes = [["append", "verdicts", f"{self.watches} "], ["spop", "bag"]]
 
         def enter(*words: Any) -> None:
-            if service.desk.refusal() is None and service.host.store.level > 1:
+            if service.front.gate.unavailable() is None and service.host.store.level > 1:
                 call = Call(list(words), SYSTEM_OFFSET, Future(words))
-                service.proposer.write(call, list(words), SYSTEM_OFFSET)
+                service.shard.proposer.write(call, list(words), SYSTEM_OFFSET)
 
         enter(WATCH, name, keys, True)
         machine.serving.after(self.random.uniform(0.0, 0.3), enter, EXEC, name, writes)
@@ -208,13 +208,13 @@ class Clients:
         service = pending.machine.service
         pending.is_taken = True
         if pending.kind in LOCKING and self.random.random() < 0.5:
-            row = service.desk.rows.find_at(0, pending.kind)
+            row = service.front.rows.find_at(0, pending.kind)
             row.idle_score = 48  # such writes are taken for idle, rightly or not
         call = SimCall(words, 0, future)
         call.pending = pending
-        call.level = service.gate.level(parse_level(pending.level))
+        call.level = service.shard.read_queue.level(parse_level(pending.level))
         service.call(call)
-        service.settle()
+        service.shard.settle()
 
     def _answered(self, pending: Pending, value: Any) -> None:
         if pending.is_over:
@@ -322,9 +322,9 @@ class SimCall(Call):
 
     __slots__ = ("pending",)
 
-    def answer(self, value: Any) -> None:
-        self.pending.index = self.pending.machine.service.applier.index
-        super().answer(value)
+    def deliver(self, value: Any, source: Any) -> None:
+        self.pending.index = self.pending.machine.service.shard.applier.index
+        super().deliver(value, source)
 
 
 FAILURES = ("TRYAGAIN", "CLUSTERDOWN", "LOADING", "TOOLATE")

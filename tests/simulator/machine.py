@@ -58,7 +58,7 @@ class SimHost:
 
     @property
     def random(self) -> Any:
-        return self.service.applier.dice
+        return self.service.shard.applier.dice
 
     @property
     def data(self) -> dict[str, Any]:
@@ -384,7 +384,7 @@ class Machine:
         service = service_module.Service(host, settings, Callbacks(host), loop, spawn)
         self.service = host.service = service
         service.stopped.add_done_callback(self.world.aloud(lambda _: self._stopped()))
-        service.started.add_done_callback(self.world.aloud(self._started))
+        service.shard.started.add_done_callback(self.world.aloud(self._started))
         service.start((self.host_ip, self.port))  # type: ignore[arg-type]
 
     def _started(self, done: Any) -> None:

@@ -440,7 +440,7 @@ class Nemesis:
         machine.say("is asked for a snapshot")
         future = Future(("checkpoint",))
         future.add_done_callback(lambda done: machine.say("snapshot: %r", done.value))
-        machine.serving.soon(machine.service.saving.want, future, None)
+        machine.serving.soon(machine.service.shard.saving.want, future, None)
 
     def _node_added(self) -> bool:
         if len(self.simulation.machines) >= MACHINES_MAX or self.simulation.leader() is None:

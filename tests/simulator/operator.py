@@ -129,7 +129,9 @@ class Operator:
         elif machine is not None and machine.is_of_the_past:
             seen_by = [other.nid for other in self.machines() if self._has_seen(other, machine)]
             require(not seen_by, "who was put back is not believed", machine.nid, seen_by)
-        elif machine is not None and machine.raft is not None and machine.service.role.serving:
+        elif (
+            machine is not None and machine.raft is not None and machine.service.shard.role.serving
+        ):
             machine.is_rotten = False  # the flipped bit did not matter
         for machine in self.machines():
             if machine.wants_out and membership.get(machine.nid) is None:
@@ -172,7 +174,7 @@ class Operator:
         machine.say("is asked: %s %s", name, fields)
         future = Future((name, *fields))
         future.add_done_callback(lambda done: machine.say("answers %s: %r", name, done.value))
-        machine.serving.soon(machine.service.ask, future, Request(name, fields))
+        machine.serving.soon(machine.service.shard.ask, future, Request(name, fields))
 
     def is_settled(self) -> bool:
         """Does every node that should be in the cluster serve?"""
@@ -195,10 +197,10 @@ class Operator:
                 return f"node {machine.nid} is no member"
             if member.role == "learner":
                 return f"node {machine.nid} is still a learner"
-            if machine.service.standstill or machine.service.versions.foreign:
+            if machine.service.shard.standstill or machine.service.shard.versions.foreign:
                 return f"node {machine.nid} needs data of others"
-            if machine.service.is_stopping:
+            if machine.service.shard.is_stopping:
                 return f"node {machine.nid} is about to stop"
-            if not machine.service.role.serving:
-                return f"node {machine.nid} does not serve ({machine.service.role})"
+            if not machine.service.shard.role.serving:
+                return f"node {machine.nid} does not serve ({machine.service.shard.role})"
         return ""

@@ -326,7 +326,7 @@ class Simulation:
 
         def even() -> bool:
             members = self.members()
-            return bool(members) and len({m.service.applier.index for m in members}) == 1
+            return bool(members) and len({m.service.shard.applier.index for m in members}) == 1
 
         require(world.run(world.now + 5.0, even) or even(), "all nodes apply the whole log")
         self.clients.judge()
@@ -335,7 +335,7 @@ class Simulation:
         first = members[0]
         for other in members[1:]:
             require(
-                other.service.applier.index != first.service.applier.index
+                other.service.shard.applier.index != first.service.shard.applier.index
                 or frozen(other.host.store.data) == frozen(first.host.store.data),
                 "the same data on every node", first.nid, other.nid,
                 first.host.store.data, other.host.store.data,

@@ -59,7 +59,7 @@ def test_nobody_is_left_in_doubt_by_a_removal(seed: int, monkeypatch: pytest.Mon
         assert set(clients.results) <= {"ok", "failed"}
         scene.until(lambda: leaving.is_gone or simulation.operator.is_settled())
         left = scene.leader()
-        scene.until(lambda: left.service.applier.index == left.raft.log.commit)
+        scene.until(lambda: left.service.shard.applier.index == left.raft.log.commit)
         for operation in clients.history:
             shown = left.host.store.data["all"].count(operation.argument)
             assert shown == (operation.outcome.value == "ok"), operation

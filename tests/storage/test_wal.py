@@ -354,12 +354,12 @@ class Gated(FakeDisk):
         super().__init__()
         self.owner = threading.get_ident()
         self.reached = threading.Event()
-        self.gate = threading.Event()
+        self.read_queue = threading.Event()
 
     def fdatasync(self, fd: int) -> None:
         if threading.get_ident() != self.owner:
             self.reached.set()
-            assert self.gate.wait(30)
+            assert self.read_queue.wait(30)
         super().fdatasync(fd)
 
 
@@ -378,13 +378,13 @@ def taken_while_one_is_made(disk: Gated, size_bytes: int = SEGMENT_BYTES) -> Spa
         wait = spares._made_one.wait
 
         def open_gate_and_wait() -> None:
-            disk.gate.set()
+            disk.read_queue.set()
             wait()
 
         spares._made_one.wait = open_gate_and_wait  # type: ignore[method-assign,assignment]
         return spares.take(size_bytes)
     finally:
-        disk.gate.set()
+        disk.read_queue.set()
         maker.join()
 
 

@@ -1,1 +1,1 @@
-"""Clients: ports, connections, the gate, transactions, subscriptions and permissions."""
+"""Clients: ports, connections, the read_queue, transactions, subscriptions and permissions."""

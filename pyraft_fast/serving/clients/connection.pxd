@@ -3,17 +3,19 @@ cimport cython
 from pyraft_fast._hub cimport Stream
 from pyraft_fast._resp cimport encode_into
 from pyraft_fast.serving.replica.bounds cimport Bounds
-from pyraft_fast.serving.clients.dispatch cimport Desk
+from pyraft_fast.serving.clients.front cimport Front
 from pyraft_fast.serving.replica.origin cimport Origin
 from pyraft_fast.serving.replica.propose cimport Proposer
+from pyraft_fast.serving.replica.reader cimport Reader
 from pyraft_fast.serving.replica.rounds cimport ReadGroup
 from pyraft_fast.serving.replica.row cimport Row
+from pyraft_fast.worker.gate cimport Caller
 
 cdef Bounds bounds
 
 
 cdef class Connection(Origin):
-    cdef public Desk desk
+    cdef public Front front
     cdef public object rows
     cdef public Stream transport
     cdef public long long offset
@@ -33,9 +35,9 @@ cdef class Connection(Origin):
     cdef public bint full
     cdef public bint closing
     cdef public bint reading
-    cdef public bint authenticated
-    cdef public object user
-    cdef public object permit
+    cdef public bint is_held
+    cdef public bint has_ended
+    cdef public Caller caller
     cdef public object seen
     cdef public object born
     cdef public object id
@@ -51,12 +53,12 @@ cdef class Connection(Origin):
     cdef _dispatch(self)
     @cython.locals(room=Py_ssize_t, commands=list)
     cdef list _pull(self)
-    @cython.locals(taken=Py_ssize_t)
+    @cython.locals(
+        row=Row, words=list, group=ReadGroup, taken=Py_ssize_t, reader=Reader, proposer=Proposer
+    )
     cpdef Py_ssize_t run(self, list commands) except -1
-    cpdef Py_ssize_t run_free(self, list commands) except -1
-    @cython.locals(known=dict, row=Row, words=list, group=ReadGroup, taken=Py_ssize_t)
-    cdef Py_ssize_t _run(self, list commands) except -1
-    cdef bint _has_to_stop(self) except -1
+    cdef _find(self, name)
+    cdef ReadGroup _read(self, Row row, list words, ReadGroup group)
     cdef _write(self, Row row, list words)
     cdef bint _may_write(self, Row row, list words) except -1
     @cython.locals(times=Py_ssize_t, weight=Py_ssize_t)
@@ -64,7 +66,8 @@ cdef class Connection(Origin):
     cdef Py_ssize_t _weight(self, Row row, list words) except? -1
     @cython.locals(full=bint, want=bint)
     cdef _gauge(self)
-    cdef take(self, value, source)
+    cpdef deliver(self, value, source)
+    cpdef proceed(self)
     cpdef hear(self, message)
     cdef take_in(self, bytearray messages)
     cdef _heard_first(self, Py_ssize_t unread)
@@ -73,10 +76,12 @@ cdef class Connection(Origin):
 
 
 cdef class Herald(Origin):
-    cdef public Desk desk
+    cdef public Front front
+    cdef public object applier
     cdef public dict listeners
 
     @cython.locals(listener=Connection)
     cpdef tell(self, dict listeners, message)
     @cython.locals(listeners=dict, told=bytearray, listener=Connection)
-    cpdef deliver(self)
+    cpdef hand_out(self)
+    cpdef proceed(self)

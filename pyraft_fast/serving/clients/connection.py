@@ -1,20 +1,21 @@
-"""One client connection: bytes in, commands to the desk, answers out in the order of commands.
+"""One client connection: bytes in, each command through the gate, answers out in order.
 
-Received bytes land in the parser's own buffer; answers are encoded into one bytearray and written
-once per turn. Commands are taken in order, each by the way of its row, and a connection decides
-when it reads no further: too many unanswered commands, too much unread output, a command that must
-wait for the ones before it, or back-pressure. It refuses to know what a command does.
+Received bytes land in the parser's own buffer. Answers are encoded into one bytearray and written
+once per turn. The connection stops taking commands when too many are unanswered, too much output is
+unread, a command must wait for earlier ones, or the node is overloaded.
 
-A read waits until its client has read what came before it. A write does not: when the log has it,
-its answer is there. So it is looked at before it goes into a batch what it is going to answer, as
-the data are now, and it waits where that is much and much is due already. A guess that is wrong
-costs a client that reads slowly its connection, or one that reads fast a round trip.
+A read can wait until its client has read the earlier answers. A write cannot: once it is in the
+log, its answer exists. So before a write is queued, we estimate how large its answer will be, and
+hold it back if too much is due already.
 """
 
 from __future__ import annotations
 
+import logging
 import socket
 from collections import deque
+from collections.abc import Callable
+from itertools import takewhile
 from typing import Any, Final
 
 from pyraft_fast._hub import Transport
@@ -23,16 +24,20 @@ from pyraft_fast.address import address_of
 from pyraft_fast.errors import CommandError, ProtocolError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.limits import SUBSCRIBER_BYTES_MAX
-from pyraft_fast.serving.clients import monitoring
+from pyraft_fast.protocol.replies import NO_REPLY
+from pyraft_fast.serving.clients import monitoring, transactions
 from pyraft_fast.serving.clients.connection_commands import MUTE, SKIP, SPEAK
-from pyraft_fast.serving.clients.dispatch import Desk
+from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.parked import Parked
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.rounds import ReadGroup
 from pyraft_fast.serving.replica.row import NOWHERE, Row
-from pyraft_fast.worker.growth import out_of_memory
+from pyraft_fast.worker.gate import WAIT, Caller
 from pyraft_fast.worker.notifications.channels import Message, tell_each
+from pyraft_fast.worker.table import http_error, is_http
+
+logger = logging.getLogger(__name__)
 
 KEEPALIVE_SECONDS: Final = 300  # of silence, before a client is asked whether it is there
 TAKE_MAX: Final = 1024  # commands taken from the parser at a time
@@ -43,13 +48,13 @@ CONTROLS: Final = frozenset({"bypass", "quit", "quit_after_send"})
 class Connection(Origin):
     """A client; `proto`, `name` and the like are changed by the connection commands."""
 
-    def __init__(self, desk: Desk) -> None:
+    def __init__(self, front: Front) -> None:
         super().__init__()
-        self.desk = desk
-        self.rows: Any = desk.rows  # where it finds its commands; see `tracking`
-        self.level = desk.gate.default
+        self.front = front
+        self.rows: Any = front.rows  # where it finds its commands; see `tracking`
+        self.level = front.reader.read_queue.default
         self.offset = 0  # of the database that it works in; see `worker.data.databases`
-        self.known = desk.rows.known  # rows for that
+        self.known = front.rows.known  # rows for that
         self.parser = Parser()
         self.transport: Transport | None = None  # None when it is lost
         self.proto = 2
@@ -67,10 +72,10 @@ class Connection(Origin):
         self.full = False  # the parser may hold more commands
         self.closing = False
         self.reading = True
-        self.authenticated = desk.lets_in
-        self.user = "default"
-        self.permit = desk.permit  # the rules of its user; None for one who may do everything
-        self.seen = self.born = 0.0  # when bytes came last, by the clock of `desk`
+        self.is_held = False  # the gate told its next command to wait
+        self.has_ended = False  # the client sends no more
+        self.caller: Any = Caller()  # its `permissions.Identity`, once it is connected
+        self.seen = self.born = 0.0  # when bytes came last, by the clock of `front`
         self.id = 0
         self.peer = self.name = self.lib_name = self.lib_ver = self.last_command = ""
 
@@ -85,7 +90,7 @@ class Connection(Origin):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_SECONDS)
         self.peer = address_of(transport.get_extra_info("peername"))
         transport.set_write_buffer_limits(high=bounds.output_bytes_pause)
-        refusal = self.desk.admit(self)
+        refusal = self.front.register(self)
         if refusal is not None:
             self.emit(refusal)
             self.close()
@@ -96,54 +101,67 @@ class Connection(Origin):
         self.closing = True
         if self.parked is not None:
             self.parked.leave(None)
-        if self.idle_writes:  # who wrote and left meant it, whatever was guessed here
-            self._write_what_waits()
-        self.waiting -= len(self.reads)
-        self.reads.clear()
+        # The client meant its writes, even those that we guessed would change nothing.
+        for group, row, words in self.withdraw_reads():
+            if row.write:
+                self.queue_read(group, row, words)
+        if self.reads:
+            self.counts_from = self.front.loop.time()
+            self.front.proposer.take_waiting(self)
         self.late.clear()
         self.held = []
         self.full = False
         self.transaction = None
         self.out = bytearray()
         self.parser = Parser()
-        self.desk.forget(self)
-
-    def _write_what_waits(self) -> None:
-        """Put the writes among the waiting reads into the log; nobody wants the reads any more."""
-        writes = [waiting for waiting in self.reads if waiting[1].write]
-        self.waiting -= len(self.reads) - len(writes)
-        self.reads = deque(writes)
-        self.desk.proposer.client_read(self)
-        self.desk.proposer.take_waiting(self)
+        self.front.forget(self)
 
     def eof_received(self) -> bool:
-        """The client sends no more (`printf ... | nc`): what it sent is still answered.
+        """The client sends no more (`printf ... | nc`), but its commands are still answered.
 
-        Reading is paused while commands are held back, so none is left when this comes. For who
-        waits for something to come it is the end, as in Redis: nothing may be taken for it.
+        A client that waits for a key counts as gone, as in Redis: nothing may be taken for it.
         """
-        if self.parked is not None:
-            return False
-        self.close()
-        return self.waiting > 0 or self.owed > 0
+        self.has_ended = True
+        self.flush()
+        return True
 
     def pause_writing(self) -> None:
         self.writing_paused = True
 
     def resume_writing(self) -> None:
         self.writing_paused = False
-        self.desk.proposer.client_read(self)
+        self.counts_from = self.front.loop.time()
         self.settle()
 
     # Commands
 
     def came(self, size: int) -> None:
         """Of Receiver: so many bytes lie in the parser."""
-        desk = self.desk
-        desk.stats.bytes_in += size
+        front = self.front
+        front.stats.bytes_in += size
         self.unanswered = self.unanswered + size if self.waiting else size
-        self.seen = desk.clock
+        self.seen = front.clock
+        if not self.is_held:
+            self.caller.deadline = 0.0
+        if self.writing_paused or self.blocked or self.closing:
+            self._limit_input()
         self.pump()
+
+    def _limit_input(self) -> None:
+        """Refuse a client that sends too much ahead, and discard its input until it reads that."""
+        if not self.closing and self.parser.pending > bounds.input_bytes_max:
+            error = CommandError(
+                f"more than {bounds.input_bytes_max:,} bytes of commands are waiting; this command "
+                "and all after it were not executed: read the answers, or send shorter pipelines"
+            )
+            self.held, self.closing = [], True
+            if self.parked is None:
+                self.reply(error)
+            else:
+                self.parked.leave(error)
+        self.full = not self.closing
+        if self.closing:
+            self.parser = Parser()
 
     def pump(self) -> None:
         """Dispatch what has arrived, as far as it may be, and write the answers."""
@@ -156,6 +174,7 @@ class Connection(Origin):
         self.flush()
 
     def _dispatch(self) -> None:
+        self.is_held = False
         while True:
             commands = self.held
             if commands:
@@ -169,7 +188,7 @@ class Connection(Origin):
                 return
             if taken < len(commands):
                 self.held = commands[taken:]
-            if self.blocked or self.desk.proposer.full:
+            if self.blocked or self.is_held or self.front.proposer.full:
                 return
             if len(self.out) > bounds.output_bytes_pause:
                 self.flush()
@@ -179,6 +198,8 @@ class Connection(Origin):
                 if self.waiting or self.writing_paused:
                     return  # behind answers that are still due, or to be read
             elif not self.full and self.parser.failure is None:
+                if self.front.is_parting and self.reading and not self.parser.pending:
+                    self.close()
                 return  # that was all
 
     def _pull(self) -> list[list[str]]:
@@ -194,103 +215,128 @@ class Connection(Origin):
 
     def run(self, commands: list[list[str]]) -> int:
         """Take commands in order, as far as they may be taken now; returns how many were."""
-        desk = self.desk
-        desk.stats.commands += len(commands)
-        if desk.permissions is not None and not desk.permissions.users.are_current.is_set():
-            taken = int(desk.permissions.run_early(self, commands))
-        elif self.permit is not None:
-            taken = int(desk.permissions.run(self, commands))
-        else:
-            taken = self.run_free(commands)
-        desk.stats.commands -= len(commands) - taken
-        if desk.monitors and self.authenticated:
-            monitoring.show(self, commands[:taken])
-        return taken
-
-    def run_free(self, commands: list[list[str]]) -> int:
-        """The same for commands that its user may run."""
-        desk = self.desk
-        if self.transaction is not None:
-            return desk.run_queueing(self, commands)
-        if desk.loading or desk.closed is not None:
-            return desk.run_while_closed(self, commands)
-        return self._run(commands)
-
-    def _run(self, commands: list[list[str]]) -> int:
-        desk = self.desk
-        proposer = desk.proposer
-        known, permit = self.known, self.permit
-        group: ReadGroup | None = None  # that was joined in this loop, and may be joined further
+        front = self.front
+        reader, proposer = front.reader, front.proposer
+        group: ReadGroup | None = None  # that the previous read joined, and the next one may
         taken = 0
         for words in commands:
-            row = known.get(words[0])
-            if row is None:
-                row = self.rows.find(words[0], self.offset)
-            if row is not None and row.waits_if is not None and not row.waits_if(words):
-                row = row.whole
-            if (
-                row is None
-                or not row.least <= len(words) <= row.most
-                or not (self.authenticated or row.name in desk.before_auth)
-            ):
-                self.reply(desk.unusable(self, row, words))
-                known = self.known  # it may have been SELECT
+            row = self._find(words[0])
+            verdict = front.gate.admit(self.caller, None if row is None else row.whole, words)
+            if verdict is not None:
+                if verdict is WAIT:
+                    self.hold()
+                    break
+                self._refuse(row, words, verdict)
+                taken += 1
+                if self.closing:
+                    break
+                continue
+            sent = words
+            if self.caller.is_restricted:
+                row, words = front.permissions.signed(self, row, words)
+            if row.waits_if is not None:
+                row = row.chosen_by(words)
+            if self.transaction is not None:
+                if not self.transaction.accept(self, row, words):
+                    break
             elif row.read:
+                group = self._read(row, words, group)
+            elif row.idle is not None and reader.is_idle(self, row, words):
                 row.tally.calls += 1
-                if proposer.may_ride(self):
-                    proposer.ride(self, row, words)
-                else:
-                    group = desk.join(self, row, words, group)
-            elif row.write:
-                if desk.is_full and desk.has_no_room(row, words):
-                    self.reply(out_of_memory())
-                elif desk.is_idle(self, row, words):
-                    row.tally.calls += 1
-                    group = desk.join_idle(self, row, words, group)
-                else:
-                    group = desk.run_joined(self, group)
-                    if not self._may_write(row, words):
-                        return taken  # until more is answered, as fast as the client reads
-                    row.tally.calls += 1
-                    self._write(row, words)
-                    if proposer.full:
-                        return taken + 1
+                group = reader.join_idle(self, row, words, group)
             elif row.at_once:
                 row.tally.calls += 1
                 self.reply(row.function(self, words))
             else:
-                group = desk.run_joined(self, group)
-                if self.waiting:
-                    return taken
-                desk.run_alone(self, row, words)
-                known = self.known  # as above
-                if self.permit is not permit:  # another user: what comes is looked at anew
-                    taken += 1
-                    break
+                if group is not None:
+                    group = reader.run_joined(self, group)
+                if row.write and self._may_write(row, words):
+                    self._write(row, words)
+                elif row.write or self.waiting:
+                    break  # until earlier commands are answered
+                else:
+                    self.run_alone(row, words)
             taken += 1
-            if self._has_to_stop():
+            if front.monitors and row.name != "monitor":
+                monitoring.show(self, sent)
+            if self.closing or self.blocked or (row.write and proposer.full):
                 break
-        desk.run_joined(self, group)
+            if len(self.out) > bounds.output_bytes_pause:
+                break
+        front.stats.commands += taken
+        reader.run_joined(self, group)
         return taken
 
-    def _has_to_stop(self) -> bool:
-        """Whether the next command is not to be taken yet."""
-        return (
-            self.closing
-            or self.blocked
-            or self.transaction is not None
-            or len(self.out) > bounds.output_bytes_pause
-        )
+    def _find(self, name: str) -> Any:
+        """The row of a command, or None."""
+        if self.transaction is not None:
+            return self.rows.find(name, self.transaction.offset)
+        row = self.known.get(name)
+        return self.rows.find(name, self.offset) if row is None else row
+
+    def hold(self) -> None:
+        """Take the current command to the gate again later."""
+        self.is_held = True
+        self.front.held[self] = None
+        self.front.retry_later()
+
+    def take_held(self, wanted: Callable[[list[str]], bool]) -> list[list[str]]:
+        """Remove and return the next commands that have arrived, as long as they are wanted."""
+        found = list(takewhile(wanted, self.held))
+        del self.held[: len(found)]
+        return found
+
+    def _refuse(self, row: Row | None, words: list[str], error: RaftException) -> None:
+        if (row is None or not row.least <= len(words) <= row.most) and is_http(words):
+            self.close()
+            error = http_error()
+        elif row is not None and row.name == "select":
+            self.keep_out()
+        error = transactions.refused(self, row, error)
+        (self.front.rows.unknown if row is None else row.tally).refuse(error)
+        self.reply(error)
+
+    def _read(self, row: Row, words: list[str], group: ReadGroup | None) -> ReadGroup | None:
+        front = self.front
+        row.tally.calls += 1
+        # After RPUSH has woken a client, LLEN must not count the element that this client gets.
+        if front.promised and not (
+            front.promised.keys().isdisjoint(words) or self.caller.reads_locally
+        ):
+            front.proposer.follow(self)
+        if front.proposer.may_ride(self):
+            front.proposer.ride(self, row, words)
+            return group
+        return front.reader.join(self, row, words, group)
+
+    def run_alone(self, row: Row, words: list[str]) -> None:
+        """Run a command that no other command of this connection may overtake."""
+        row.tally.calls += 1
+        if row.connection:
+            self.last_command = row.name
+            value = row.perform(self, words)
+        else:
+            value = self.front.reader.run_alone(self, row, words)
+        if not isinstance(value, Future):
+            self.reply(value, row)
+        elif value.done():
+            self.reply(value.value, row)
+        else:
+            self.block()
+            self.parked = value if isinstance(value, Parked) else None
+            call_soon = self.front.loop.call_soon_threadsafe
+            value.add_done_callback(lambda done: call_soon(self.unblock, done.value, row))
 
     def _write(self, row: Row, words: list[str]) -> None:
+        row.tally.calls += 1
         try:
-            self.desk.proposer.write(self, words, row.offset)
+            self.front.proposer.write(self, words, row.offset)
         except CommandError as error:
             self.reply(error)
 
     def _may_write(self, row: Row, words: list[str]) -> bool:
         """Whether a write may go into the batch, and with it the reads that wait before it."""
-        if self.reads and len(self.reads) > self.desk.proposer.seats(self):
+        if self.reads and len(self.reads) > self.front.proposer.seats(self):
             return False
         return row.weigh is None or len(words) < row.weigh_least or self._has_room_for(row, words)
 
@@ -313,7 +359,7 @@ class Connection(Origin):
 
     def _weight(self, row: Row, words: list[str]) -> int:
         try:
-            return 0 if row.weigh is None else row.weigh(self.desk.host, words)
+            return 0 if row.weigh is None else row.weigh(self.front.host, words)
         except RaftException:
             return 0
         except BaseException as error:
@@ -321,21 +367,27 @@ class Connection(Origin):
             return 0
 
     def _gauge(self) -> None:
-        """Read from the socket only while nothing is held back."""
+        """Stop reading from the socket while commands wait for the node.
+
+        Keep reading while they wait for the client or for a key. A client may write a whole
+        pipeline before it reads, and we must notice when a waiting client disconnects.
+        """
         transport = self.transport
         if transport is None or self.closing:
             return
-        full = self.desk.proposer.full
+        full = self.front.proposer.full
         if full:
-            self.desk.starved[self] = None
+            self.front.held[self] = None
         want = not (
             self.full
-            or (self.blocked and self.parked is None)
+            or self.blocked
             or self.writing_paused
             or full
             or (self.waiting > 0 and self.unanswered > bounds.unanswered_bytes_max)
             or self.held
         )
+        if self.parked is not None or (self.writing_paused and self.caller.is_authenticated):
+            want = True
         if want != self.reading:
             self.reading = want
             if want:
@@ -355,8 +407,7 @@ class Connection(Origin):
 
     # Answers
 
-    def take(self, value: Any, source: Any) -> None:
-        self.waiting -= 1
+    def deliver(self, value: Any, source: Any) -> None:
         self.answered += 1
         if type(value) is dict or self.mute or self.closing:
             self.emit(value, source)
@@ -366,9 +417,6 @@ class Connection(Origin):
             self.cut()
         if self.late:
             self.emit_late()
-
-    def answer(self, value: Any) -> None:
-        self.take(value, None)
 
     def hear(self, message: Message) -> None:
         """Of Listener: write a message at the end of this turn."""
@@ -391,17 +439,15 @@ class Connection(Origin):
         if unread > SUBSCRIBER_BYTES_MAX:
             self.cut()
         elif not self.dirty:
-            self.dirty = True
-            self.desk.dirty.append(self)
-            self.desk.flush_soon()  # it may come of a read
+            self.wake(self.front.proposer.dirty)
+            self.front.flush_soon()  # it may come of a read
 
-    def settle(self) -> None:
+    def proceed(self) -> None:
         """Of Origin: write out what was answered; go on with what was held."""
-        self.dirty = False
         if self.transport is None:
             return
         if self.reads and not self.writing_paused:
-            self.desk.run_reads(self)
+            self.front.reader.run_reads(self)
         if self.full or not self.reading or self.held:
             self.pump()
         else:
@@ -414,21 +460,31 @@ class Connection(Origin):
             return
         if self.out and self._send(transport):
             return
+        if self.has_ended:
+            if self.parked is not None:
+                self.close()
+                self.parked.leave(NO_REPLY)
+            elif not (self.held or self.full):
+                self.close()
         if not self.closing:
             self._gauge()
-        elif not (self.waiting or self.owed):
+        elif self._may_close():
             transport.close()
+
+    def _may_close(self) -> bool:
+        """Whether all is answered. Input that is being discarded is read until the client reads."""
+        return not (self.waiting or self.owed or (self.reading and self.writing_paused))
 
     def _send(self, transport: Transport) -> bool:
         """Write `out`, or put it on hold; whether that was the last of the connection."""
         out = self.out
         self.out = bytearray()
-        desk = self.desk
-        desk.stats.bytes_out += len(out)
-        if desk.holder is not None and desk.holder.hold(self, out, len(out)):
+        front = self.front
+        front.stats.bytes_out += len(out)
+        if front.reader.holder is not None and front.reader.holder.hold(self, out, len(out)):
             self.owed += 1
             return False
-        if self.closing and not (self.waiting or self.owed):
+        if self.closing and self._may_close():
             transport.write_last(out)
             return True
         transport.write(out)
@@ -442,7 +498,7 @@ class Connection(Origin):
         self.out = bytearray()
         self.closing = True
         if self.transport is not None:
-            self.desk.log_overrun(self)
+            logger.warning("client %s closed: too many unread answers", self.peer)
             self.transport.abort()
             self.transport = None  # what else is answered goes nowhere
 
@@ -520,12 +576,7 @@ class Connection(Origin):
     def block(self) -> None:
         """Take no further command until `unblock`: a command with an answer to come runs."""
         self.blocked = True
-        self.waiting += 1
-
-    def wait_for(self, answer: Future) -> None:
-        """Block until the answer comes. For one that may take for ever the client is watched."""
-        self.block()
-        self.parked = answer if isinstance(answer, Parked) else None
+        self.expect(1)
 
     def unblock(self, value: Any, source: Any) -> None:
         """The answer of the command that blocked is there; go on."""
@@ -542,39 +593,42 @@ class Herald(Origin):
     RESP2 are told so: while they listen they get no answers, which would come in between.
     """
 
-    def __init__(self, desk: Desk) -> None:
+    def __init__(self, front: Front, applier: Any) -> None:
         super().__init__()
-        self.desk = desk
+        self.front = front
+        self.applier = applier
         self.listeners: dict[Connection, None] | None = None  # who are to hear `out`
 
+    def is_own(self) -> bool:
+        """Of Courier."""
+        return self.applier.ops is not None
+
     def tell(self, listeners: dict[Connection, None], message: Message) -> None:
-        """Of Channels."""
+        """Of Courier."""
         if listeners is not self.listeners:
-            self.deliver()
+            self.hand_out()
             for listener in listeners:
                 if listener.proto != 2:
                     tell_each(listeners, message)
                     return
             self.listeners = listeners
             if not self.dirty:
-                self.dirty = True
-                self.desk.dirty.append(self)
-                self.desk.flush_soon()
+                self.wake(self.front.proposer.dirty)
+                self.front.flush_soon()
         self.out += message.encoded[2] or message.encode(2)
         if len(self.out) > bounds.output_bytes_pause:
-            self.deliver()
+            self.hand_out()
 
-    def deliver(self) -> None:
-        """Of Channels: let them hear what they were told so far."""
+    def hand_out(self) -> None:
+        """Of Courier: let them hear what they were told so far."""
         listeners, self.listeners = self.listeners, None
         if listeners is not None:
             told, self.out = self.out, bytearray()
             for listener in listeners:
                 listener.take_in(told)
 
-    def settle(self) -> None:
-        self.dirty = False
-        self.deliver()
+    def proceed(self) -> None:
+        self.hand_out()
 
     def lapse(self, error: RaftException) -> None:
         self.listeners, self.out = None, bytearray()

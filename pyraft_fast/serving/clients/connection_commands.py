@@ -1,7 +1,7 @@
 """Commands that concern one connection alone: never in the log, answered in every state.
 
 Each takes the connection and the words and returns a reply value. All but PING and ECHO change
-what later answers look like or what later commands may do, so the desk runs them only when
+what later answers look like or what later commands may do, so the connection runs them only when
 everything before them on their connection is answered.
 
 Shapes and texts are those of Redis 7.2 (https://redis.io/commands/?group=connection).
@@ -16,7 +16,13 @@ from pyraft_fast.address import address_of
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
 from pyraft_fast.protocol.replies import NO_REPLY, Map, Status, Verbatim
 from pyraft_fast.read_level import parse_level
-from pyraft_fast.serving.clients import monitoring, subscribing, tracking, tracking_commands
+from pyraft_fast.serving.clients import (
+    monitoring,
+    subscribing,
+    tracking,
+    tracking_commands,
+    transactions,
+)
 from pyraft_fast.serving.clients.parked import Unblocked
 from pyraft_fast.serving.clients.transactions import Transaction
 from pyraft_fast.serving.replica.row import NOWHERE
@@ -51,13 +57,13 @@ Words = list[str]
 )
 def hello(connection: Connection, words: Words) -> Any:
     """All of it, or nothing where a part is refused."""
-    permissions = connection.desk.permissions
+    permissions = connection.front.permissions
     return permissions.identify(connection, words, lambda: _greet(connection, words))
 
 
 def _greet(connection: Connection, words: Words) -> Map:
-    permissions = connection.desk.permissions
-    wanted = greet(words, permissions.users, connection.authenticated)
+    permissions = connection.front.permissions
+    wanted = greet(words, permissions.users, connection.caller.is_authenticated)
     if wanted.user is not None:
         permissions.become(connection, wanted.user)
     connection.proto = wanted.proto or connection.proto
@@ -81,7 +87,7 @@ def _greet(connection: Connection, words: Words) -> Map:
     "AUTH [username] password", "1.0.0", "Authenticates the connection.", before_auth=True
 )
 def auth(connection: Connection, words: Words) -> Any:
-    permissions = connection.desk.permissions
+    permissions = connection.front.permissions
 
     def enter() -> Status:
         permissions.become(connection, authenticate(words, permissions.users))
@@ -93,11 +99,11 @@ def auth(connection: Connection, words: Words) -> Any:
 def acl(connection: Connection, words: Words) -> Any:
     """ACL is a command of the node. Only it does not know who asks."""
     if len(words) == 2 and words[1].lower() == "whoami":
-        return connection.user
-    desk = connection.desk
-    row = desk.rows.find_at(0, "acl")
+        return connection.caller.user.name
+    front = connection.front
+    row = front.rows.find_at(0, "acl")
     if row is not None:  # this very command, as the node has it
-        desk.run_alone(connection, row, words)
+        connection.run_alone(row, words)
     return NO_REPLY
 
 
@@ -119,22 +125,21 @@ def reset(connection: Connection, words: Words) -> Any:
     connection.proto = 2
     connection.name = ""
     connection.mute = SPEAK
-    connection.transaction = None
-    connection.desk.watching.leave(connection)
-    connection.desk.monitors.pop(connection, None)
-    connection.level = connection.desk.gate.default
+    transactions.discard(connection)
+    connection.front.monitors.pop(connection, None)
+    _read_at(connection, connection.front.reader.read_queue.default)
     connection.enter(0)
-    connection.desk.permissions.begin(connection)
+    connection.front.permissions.begin(connection)
     return Status("RESET")
 
 
 @COMMANDS.connection("SELECT index", "1.0.0", "Chooses the database of the next commands.")
 def select(connection: Connection, words: Words) -> Any:
-    desk = connection.desk
+    front = connection.front
     try:
-        if words[1] != "0" and (refusal := desk.refusal()) is not None:
+        if words[1] != "0" and (refusal := front.gate.unavailable()) is not None:
             raise refusal  # what there is to choose from is not known yet
-        connection.enter(desk.rows.select(words[1]))
+        connection.enter(front.rows.select(words[1]))
     except RaftException:
         connection.keep_out()
         raise
@@ -172,8 +177,7 @@ def exec_(connection: Connection, words: Words) -> Any:
 def discard(connection: Connection, words: Words) -> Any:
     if connection.transaction is None:
         raise CommandError("DISCARD without MULTI")
-    connection.transaction = None
-    connection.desk.watching.leave(connection)
+    transactions.discard(connection)
     return OK
 
 
@@ -188,7 +192,7 @@ def discard(connection: Connection, words: Words) -> Any:
 def watch(connection: Connection, words: Words) -> Any:
     if connection.transaction is not None:
         raise CommandError("WATCH inside MULTI is not allowed")
-    connection.desk.watching.watch(connection, words[1:])
+    connection.front.watching.watch(connection, words[1:])
     return NO_REPLY  # the log gives it
 
 
@@ -196,7 +200,7 @@ def watch(connection: Connection, words: Words) -> Any:
     "UNWATCH", "2.2.0", "Forgets all watched keys.", group="transactions", at_once=True
 )
 def unwatch(connection: Connection, words: Words) -> Any:
-    connection.desk.watching.leave(connection)
+    connection.front.watching.leave(connection)
     return OK
 
 
@@ -258,12 +262,12 @@ def local_address(connection: Connection) -> str:
 
 def describe(connection: Connection) -> str:
     """One line of CLIENT LIST."""
-    now = connection.desk.clock
+    now = connection.front.clock
     transaction, subscriber = connection.transaction, subscribing.find(connection)
     queued = len(transaction.commands) if isinstance(transaction, Transaction) else -1
     database = -1 if connection.offset == NOWHERE else database_at(connection.offset)
     flags = (
-        "O" * (connection in connection.desk.monitors)
+        "O" * (connection in connection.front.monitors)
         + "P" * (subscriber is not None)
         + "b" * (connection.parked is not None)
     )
@@ -274,7 +278,7 @@ def describe(connection: Connection) -> str:
         f"age={int(now - connection.born)} idle={int(now - connection.seen)} "
         f"flags={flags or 'N'} db={database} {subscribing.describe(subscriber)} "
         f"multi={queued} omem={len(connection.out)} "
-        f"cmd={connection.last_command or 'NULL'} user={connection.user} "
+        f"cmd={connection.last_command or 'NULL'} user={connection.caller.user.name} "
         f"redir={tracking_commands.client_getredir(connection, [])} resp={connection.proto} "
         f"lib-name={connection.lib_name} lib-ver={connection.lib_ver} "
         f"consistency={connection.level.wanted}"
@@ -288,7 +292,7 @@ def client_info(connection: Connection, words: Words) -> Any:
 
 def client_list(connection: Connection, words: Words) -> Any:
     """CLIENT LIST [TYPE type | ID id ...]: a line for each connection."""
-    clients = connection.desk.clients
+    clients = connection.front.clients
     chosen = list(clients.values())
     if len(words) > 2:
         option = words[2].upper()
@@ -319,7 +323,7 @@ def type_of(connection: Connection) -> str:
 
 def client_kill(connection: Connection, words: Words) -> Any:
     """CLIENT KILL addr:port, or filters, which answer how many."""
-    clients = list(connection.desk.clients.values())
+    clients = list(connection.front.clients.values())
     if len(words) == 3:
         found = [one for one in clients if one.peer == words[2]]
         if not found:
@@ -344,9 +348,9 @@ def client_kill(connection: Connection, words: Words) -> Any:
             kind = client_type(value)
             clients = [one for one in clients if type_of(one) == kind]
         elif option == "USER":
-            if value not in connection.desk.permissions.users.known:
+            if value not in connection.front.permissions.users.known:
                 raise CommandError(f"No such user '{value[:128]}'")
-            clients = [one for one in clients if one.user == value]
+            clients = [one for one in clients if one.caller.user.name == value]
         elif option == "LADDR":
             clients = [one for one in clients if local_address(one) == value]
         elif option == "MAXAGE":
@@ -402,7 +406,7 @@ def client_pause(connection: Connection, words: Words) -> Any:
 
 def client_unblock(connection: Connection, words: Words) -> Any:
     """CLIENT UNBLOCK id [TIMEOUT|ERROR]: let a client go on that waits for something."""
-    other = connection.desk.clients.get(integer(words[2]))
+    other = connection.front.clients.get(integer(words[2]))
     reason = words[3].upper() if len(words) == 4 else "TIMEOUT"
     if reason not in ("TIMEOUT", "ERROR"):
         raise CommandError("CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
@@ -417,15 +421,20 @@ def client_consistency(connection: Connection, words: Words) -> Any:
     """CLIENT CONSISTENCY [linearizable | lease | local | max-age MS | default]."""
     if len(words) == 2:
         return str(connection.level.wanted).replace(":", " ")
-    gate = connection.desk.gate
+    read_queue = connection.front.reader.read_queue
     if len(words) == 3 and words[2].lower() == "default":
-        connection.level = gate.default
+        _read_at(connection, read_queue.default)
         return OK
     try:
-        connection.level = gate.level(parse_level(":".join(words[2:])))
+        _read_at(connection, read_queue.level(parse_level(":".join(words[2:]))))
     except ConfigError as error:
         raise CommandError(str(error)) from None
     return OK
+
+
+def _read_at(connection: Connection, level: Any) -> None:
+    connection.level = level
+    connection.caller.reads_locally = level is connection.front.reader.read_queue.local
 
 
 def client_help(connection: Connection, words: Words) -> Any:
@@ -480,4 +489,3 @@ CLIENT_HELP: Final = (
     "HELP",
     "    Print this help.",
 )
-BEFORE_AUTH: Final = frozenset(name for name, command in COMMANDS.items() if command.before_auth)

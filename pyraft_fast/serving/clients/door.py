@@ -9,10 +9,15 @@ from __future__ import annotations
 
 from typing import Final
 
+from pyraft_fast.errors import ClusterDown, Loading, RaftException
+from pyraft_fast.serving.replica.shard import Shard
+from pyraft_fast.storage import names
 from pyraft_fast.storage.small import SMALL_BYTES_MAX, read_small, write_small
-from pyraft_fast.worker.acl.users import Users
 from pyraft_fast.worker.words import Words
 
+GRACE_SECONDS: Final = 0.8  # after the start all commands wait: most nodes have caught up by then
+CATCH_UP_WAIT_SECONDS: Final = 0.9
+LEADER_WAIT_SECONDS: Final = 1.6
 # These neither show nor change data.
 HARMLESS: Final = frozenset(
     {"auth", "command", "echo", "hello", "info", "ping", "quit", "reset", "role", "time"}
@@ -28,34 +33,54 @@ LOCAL: Final = HARMLESS | frozenset(
 class Door:
     """Decides what clients may run while the users may be out of date. Loop thread only."""
 
-    def __init__(self, users: Users, path: str) -> None:
-        self._users = users
-        self._path = path
+    def __init__(self, shard: Shard) -> None:
+        self._shard = shard
+        self._users = shard.host.store.databases.users
+        self._path = names.joined(shard.settings.folder, names.users_name(shard.host.nid))
+        self._grace_until = float("inf")
         self._cluster = 0
         self._has_copy = False
         self._is_outdated = False  # the users have changed since the copy was saved
+        self.close()
 
-    def begin(self, cluster: int) -> None:
+    def begin(self) -> None:
         """The node starts: use the saved copy, if it belongs to this cluster."""
-        match read_small(self._path):
+        cluster, self._grace_until = self._shard.cluster, self._shard.loop.time() + GRACE_SECONDS
+        match None if self._shard.is_current else read_small(self._path):
             case [saved, dict(rules)] if saved == cluster:
                 self._has_copy = True
                 self._users.pin(rules)
             case [saved, None] if saved == cluster:
                 self._is_outdated = True
 
-    def allows(self, words: Words, has_leader: bool, is_local_read: bool = False) -> bool:
+    def allows(self, words: Words, is_local_read: bool = False) -> bool:
         """Whether a command may run under the users as this node last knew them."""
-        if self._is_outdated:
+        if self._is_outdated or self._shard.loop.time() < self._grace_until:
             return False
-        names = {str(words[0]).lower(), "|".join(map(str, words[:2])).lower()}
-        if has_leader:
-            return self._has_copy and bool(names & HARMLESS)
-        return is_local_read or bool(names & LOCAL)
+        called = {str(words[0]).lower(), "|".join(map(str, words[:2])).lower()}
+        if self._shard.role.serving:
+            return self._has_copy and bool(called & HARMLESS)
+        return is_local_read or bool(called & LOCAL)
 
-    def open(self, cluster: int) -> None:
+    def refusal(self) -> tuple[RaftException, float]:
+        """The error for other commands, and how long they wait for the node to catch up."""
+        if not self._shard.role.serving:
+            text = "no leader is known or reachable; the command was not executed"
+            return ClusterDown(text), LEADER_WAIT_SECONDS
+        text = f"the node is reading its log, now at entry {self._shard.applier.index:,}"
+        return Loading(f"{text}; try again soon, or ask another node"), CATCH_UP_WAIT_SECONDS
+
+    def close(self) -> None:
+        """The node is behind the cluster, so its users may be out of date."""
+        self.save()
+        self._users.are_current.clear()
+        self._shard.gate.startup = self
+
+    def open(self) -> None:
         """The node has caught up: go by the users in the log from now on."""
-        self._cluster, self._has_copy, self._is_outdated = cluster, True, True
+        self._cluster = self._shard.applier.members.cluster or self._shard.cluster
+        self._has_copy = self._is_outdated = True
+        self._shard.gate.startup = None
         self._users.pin(None)
         self._users.are_current.set()
         self.save()

@@ -58,7 +58,7 @@ HELP
 
 @COMMANDS.connection("SLOWLOG <GET|LEN|RESET|HELP> [count]", "2.2.12", "Shows slow commands.")
 def slowlog(connection: Connection, words: Words) -> Any:
-    log, name = connection.desk.slow_log, option(words[1])
+    log, name = connection.front.slow_log, option(words[1])
     if name == "GET" and len(words) <= 3:
         count = integer(words[2]) if len(words) == 3 else SLOWLOG_SHOWN
         if count < -1:
@@ -84,7 +84,7 @@ def slowlog(connection: Connection, words: Words) -> Any:
     "Shows how long commands take.",
 )
 def latency(connection: Connection, words: Words) -> Any:
-    log, name = connection.desk.slow_log, option(words[1])
+    log, name = connection.front.slow_log, option(words[1])
     if name == "HISTOGRAM":
         return _histograms(connection, [word.lower() for word in words[2:]])
     if name == "RESET":
@@ -104,7 +104,7 @@ def latency(connection: Connection, words: Words) -> Any:
 
 
 def _histograms(connection: Connection, names: list[str]) -> Map:
-    tallies = connection.desk.rows.tallies
+    tallies = connection.front.rows.tallies
     found = Map()
     for name in names or sorted(tallies):
         times = tallies[name].times if name in tallies else None
@@ -120,8 +120,8 @@ def _histograms(connection: Connection, names: list[str]) -> Map:
 
 def _diagnosis(connection: Connection) -> str:
     """What an operator would look at first: slow commands, the disk, and the way to a majority."""
-    desk = connection.desk
-    log, commits = desk.slow_log, desk.proposer.commits
+    front = connection.front
+    log, commits = front.slow_log, front.proposer.commits
     lines = []
     if log.seconds:
         at, took_ms = log.seconds[-1]
@@ -157,19 +157,18 @@ def _line(text: str) -> Message:
 
 @COMMANDS.connection("MONITOR", "1.0.0", "Shows what all clients send, as it comes.")
 def monitor(connection: Connection, words: Words) -> Any:
-    monitors = connection.desk.monitors
+    monitors = connection.front.monitors
     if connection not in monitors and len(monitors) >= MONITORS_MAX:
         raise CommandError(f"there are {MONITORS_MAX} monitors already")
     monitors[connection] = None
     return Status("OK")
 
 
-def show(connection: Connection, commands: list[list[str]]) -> None:
+def show(connection: Connection, words: list[str]) -> None:
     """Show monitors what a client has sent; one that does not read is cut off."""
     now = time.time()
     where = f"{database_at(connection.offset)} {connection.peer or 'unix'}"
-    for words in commands:
-        shown = shortened(words, SHOWN_WORDS_MAX, SHOWN_LENGTH_MAX)
-        line = _line(f"{now:.6f} [{where}] {' '.join(map(quoted, shown))}")
-        for one in list(connection.desk.monitors):
-            one.hear(line)
+    shown = shortened(words, SHOWN_WORDS_MAX, SHOWN_LENGTH_MAX)
+    line = _line(f"{now:.6f} [{where}] {' '.join(map(quoted, shown))}")
+    for one in list(connection.front.monitors):
+        one.hear(line)

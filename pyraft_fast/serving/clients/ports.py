@@ -14,7 +14,7 @@ from pyraft_fast.security.lobby import Lobby
 from pyraft_fast.security.tunnel import make_room
 from pyraft_fast.serving.clients.accepting import ClientPort
 from pyraft_fast.serving.clients.connection import Connection
-from pyraft_fast.serving.clients.dispatch import Desk
+from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.secured import SecuredStream
 from pyraft_fast.settings import Settings
 
@@ -35,13 +35,13 @@ class Ports:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        desk: Desk,
+        front: Front,
         settings: Settings,
         listener: socket.socket,
         secured: socket.socket | None,
     ) -> None:
         self._loop = loop
-        self._desk = desk
+        self._front = front
         self._settings = settings
         self._silent_until = 0.0
         self._context: Kept[ClientContexts] | None = None
@@ -61,7 +61,7 @@ class Ports:
             self._ports.append(ClientPort(loop, secured, self._secured))
 
     def _plain(self) -> Connection:
-        return Connection(self._desk)
+        return Connection(self._front)
 
     def _secured(self) -> SecuredStream:
         if self._context is None:

@@ -28,8 +28,8 @@ from pyraft_fast.worker.records import OURS, Commands
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.connection import Connection
-    from pyraft_fast.serving.clients.dispatch import Desk
     from pyraft_fast.serving.host import Host
+    from pyraft_fast.serving.replica.row import Row
 
 COMMANDS: Final = Commands("pubsub")
 SUBSCRIBING: Final = frozenset(f"{kind}subscribe" for kind in KINDS)
@@ -68,7 +68,7 @@ class Subscriber:
 
 def channels_of(connection: Connection) -> Channels:
     """Those of its node."""
-    channels: Channels = connection.desk.host.store.channels
+    channels: Channels = connection.front.host.store.channels
     return channels
 
 
@@ -88,14 +88,11 @@ def describe(subscriber: Subscriber | None) -> str:
 @COMMANDS.connection("PSUBSCRIBE pattern ...", "2.0.0", "Listens to channels by patterns.")
 @COMMANDS.connection("SSUBSCRIBE shardchannel ...", "7.0.0", "Listens to sharded channels.")
 def subscribe(connection: Connection, words: Words) -> Any:
-    desk: Desk = connection.desk
-    refusal = desk.refusal()
-    if refusal is not None:
-        raise refusal
+    front = connection.front
     connection.block()
     channels_of(connection).held[connection] = []
-    desk.catch_up().add_done_callback(
-        lambda done: desk.call_soon(_begin, connection, words, done.value)
+    front.reader.catch_up().add_done_callback(
+        lambda done: front.loop.call_soon(_begin, connection, words, done.value)
     )
     return NO_REPLY
 
@@ -113,7 +110,7 @@ def _begin(connection: Connection, words: Words, caught_up: Any) -> None:
     if len(held) > HELD_MESSAGES_MAX:
         connection.cut()
         return
-    error = connection.desk.refusal()
+    error = connection.front.gate.unavailable()
     if not isinstance(caught_up, RaftException):
         channels.is_current = True
     elif not (isinstance(caught_up, ClusterDown) and channels.is_current):
@@ -137,14 +134,15 @@ def _sent_with_it(connection: Connection) -> list[Words]:
 
     Client libraries send one for each channel, and may have thousands.
     """
-    if connection.permit is not None:
-        return []  # each is looked at by itself
-    held: list[Words] = connection.held
-    count = 0
-    while count < len(held) and len(held[count]) > 1 and held[count][0].lower() in SUBSCRIBING:
-        count += 1
-    connection.held = held[count:]
-    return held[:count]
+    front, caller = connection.front, connection.caller
+
+    def is_subscription(words: Words) -> bool:
+        if words[0].lower() not in SUBSCRIBING:
+            return False
+        return front.gate.admit(caller, front.rows.find(words[0]), words) is None
+
+    # A denied subscription would pass the gate twice, and appear twice in ACL LOG.
+    return [] if caller.is_restricted else connection.take_held(is_subscription)
 
 
 def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -> None:
@@ -193,7 +191,7 @@ def _leave(subscriber: Subscriber, kind: str, name: str) -> None:
 
 def end(connection: Connection) -> None:
     """Tell a connection of nothing more: neither of channels nor of the keys that it has read."""
-    connection.desk.host.store.changes.tracking.end(connection)
+    connection.front.host.store.changes.tracking.end(connection)
     channels_of(connection).held.pop(connection, None)
     subscriber = find(connection)
     if subscriber is not None:
@@ -209,7 +207,7 @@ def close_all(host: Host, reason: str) -> None:
     Who keeps what it has read forgets it, and may stay.
     """
     host.store.changes.tracking.forget()
-    host.store.channels.deliver()
+    host.store.channels.courier.hand_out()
     clients: list[Connection] = list(host.store.channels.clients)
     if clients:
         host.log_warn(f"closes {len(clients)} clients that subscribe: {reason}")
@@ -223,7 +221,19 @@ def close_all(host: Host, reason: str) -> None:
 
 
 class Listening:
-    """See above: in the place of a transaction."""
+    """Takes the commands of a RESP2 subscriber, in the place of a transaction."""
+
+    offset = 0
+
+    def accept(self, connection: Connection, row: Row, words: Words) -> bool:
+        """Take a command that the gate has admitted."""
+        if row.name == "ping":
+            connection.reply(["pong", words[1] if len(words) > 1 else ""])
+        elif row.name in ALLOWED:
+            connection.run_alone(row, words)
+        else:
+            connection.reply(_out_of_place(row.name, words))
+        return True
 
 
 LISTENING: Final = Listening()
@@ -237,28 +247,11 @@ def limit(connection: Connection) -> None:
         connection.transaction = None
 
 
-def run_listening(desk: Desk, connection: Connection, commands: list[Words]) -> int:
-    """Take commands as long as that is so; returns how many were taken."""
-    for position, words in enumerate(commands):
-        if connection.transaction is not LISTENING or connection.blocked or connection.closing:
-            return position
-        row = desk.rows.find(words[0])
-        if row is None or not row.least <= len(words) <= row.most:
-            connection.reply(desk.unusable(connection, row, words))
-        elif row.name == "ping":
-            connection.reply(["pong", words[1] if len(words) > 1 else ""])
-        elif row.name in ALLOWED:
-            desk.run_alone(connection, row, words)
-        else:
-            connection.reply(_out_of_place(row.name, words))
-    return len(commands)
-
-
 def _out_of_place(name: str, words: Words) -> RaftException:
     """The error of Redis, which names a command with its subcommand if it has some."""
     ours = OURS.get(name)
     if ours is not None and ours.syntax.startswith(("subcommand", "[subcommand", "<")):
-        name = f"{name}|{words[1].lower():.128}"
+        name = "|".join(words[:2]).lower()[:128]
     text = (
         f"Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
         "are allowed in this context"

@@ -14,11 +14,8 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final
 
-from pyraft_fast.errors import RaftException
 from pyraft_fast.limits import TRACKED_BYTES_MAX
 from pyraft_fast.serving.clients import subscribing
-from pyraft_fast.serving.clients.transactions import Transaction
-from pyraft_fast.serving.replica.apply import RIDING
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.worker.notifications.channels import Message
@@ -31,27 +28,21 @@ if TYPE_CHECKING:
 
 CHANNEL: Final = "__redis__:invalidate"  # for who is told in RESP2
 NOTED_BYTES: Final = 128  # that a client's note of a key costs beside its characters
-PLACE: Final = RIDING - 1  # the part of a position that is a command's place in its entry
 BCAST, OPTIN, OPTOUT, NOLOOP = OPTIONS = "bcast", "optin", "optout", "noloop"
 
 Words = list[str]
 
 
 class Behind(Origin):
-    """Messages that come behind the answer of a transaction, which had read before the change."""
+    """A message that must follow the answer of a transaction, which read before the change."""
 
     def __init__(self, connection: Connection, message: Message) -> None:
         super().__init__()
-        self.dirty = True
         self._connection = connection
         self._message = message
 
-    def settle(self) -> None:
-        """Of Origin: the transaction, which stood in front of this, is answered."""
+    def proceed(self) -> None:
         self._connection.hear(self._message)
-
-    def lapse(self, error: RaftException) -> None:
-        """Of Origin."""
 
 
 class Tracked:
@@ -69,7 +60,7 @@ class Tracked:
         self.caching = False  # CLIENT CACHING was said of the next command
         self.is_broken = False  # the other connection is gone
         self.reads_together = False  # its newest read was one of a transaction
-        self.rows: Rows = connection.desk.rows
+        self.rows: Rows = connection.front.rows
         self.known: Final[dict[str, Row]] = {}  # none: each command is looked at
 
     # In the place of Rows
@@ -93,15 +84,15 @@ class Tracked:
         return self._noting(row)
 
     def _noting(self, row: Row) -> Row:
-        entry = self.connection.desk.host.worker_map[0].table.resolve(row.name)
+        entry = self.connection.front.host.worker_map[0].table.resolve(row.name)
         keys_of, function = record_of(entry).keys.of, row.function
 
         def run(node: Any, words: Words) -> Any:
             self.tracking.note(self, keys_of(words))
             return function(node, words)
 
-        noting = Row(row.name, run, row.least, row.most, row.failures)
-        noting.read, noting.offset, noting.tally = True, row.offset, row.tally
+        noting = row.as_read(run)
+        noting.least, noting.most = row.least, row.most
         return noting
 
     # What it is told
@@ -112,7 +103,7 @@ class Tracked:
             if self.connection.proto == 3:
                 self._say(Message("invalidate", keys))
             return
-        target = self.connection.desk.clients.get(self.redirect)
+        target = self.connection.front.clients.get(self.redirect)
         if target is None:
             self.is_broken = True
             if self.connection.proto == 3:
@@ -125,8 +116,8 @@ class Tracked:
     def _say(self, message: Message) -> None:
         connection = self.connection
         if connection.blocked and self.reads_together:
-            connection.desk.dirty.append(Behind(connection, message))
-            connection.desk.flush_soon()
+            Behind(connection, message).wake(connection.front.proposer.dirty)
+            connection.front.flush_soon()
         else:
             connection.hear(message)
 
@@ -134,7 +125,7 @@ class Tracked:
 class Tracking:
     """The clients of a node that track, and the keys that they may have. Loop thread only."""
 
-    def __init__(self, applier: Callable[[], Applier], switched: Callable[[], None]) -> None:
+    def __init__(self, applier: Applier, switched: Callable[[], None]) -> None:
         self.clients: dict[Connection, Tracked] = {}
         self._applier = applier
         self._switched = switched
@@ -143,8 +134,6 @@ class Tracking:
         self._by_number: dict[int, Tracked] = {}
         self._size = 0
         self._broadcast: dict[str, dict[Tracked, None]] = {}  # by prefix
-        self._ops: Any = None  # of an entry, and who sent its commands
-        self._authors: list[Origin] = []
 
     def begin(self, connection: Connection, modes: frozenset[str], redirect: int) -> Tracked:
         """Let a client track, or track otherwise."""
@@ -164,7 +153,7 @@ class Tracking:
         if client is None:
             return
         del self._by_number[connection.id]
-        connection.rows = connection.desk.rows
+        connection.rows = connection.front.rows
         connection.enter(connection.offset)
         for prefix in client.prefixes:
             del self._broadcast[prefix][client]
@@ -223,15 +212,7 @@ class Tracking:
 
     def _is_own(self, client: Tracked) -> bool:
         """Whether a client with NOLOOP sent the command of the log that runs."""
-        applier = self._applier()
-        if NOLOOP not in client.modes or not (applier.applying and applier.ops):
-            return False
-        if self._ops is not applier.ops:
-            self._ops = applier.ops
-            self._authors = [op for op in applier.ops if isinstance(op, Origin)]
-        author = self._authors[applier.position & PLACE]
-        sender = author.connection if isinstance(author, Transaction) else author
-        return sender is client.connection
+        return NOLOOP in client.modes and self._applier.author() is client.connection
 
     def forget(self) -> None:
         """Tell all clients to forget everything: nobody knows what has changed."""
@@ -243,7 +224,7 @@ class Tracking:
 
 def tracking_of(connection: Connection) -> Tracking:
     """That of its node."""
-    tracking: Tracking = connection.desk.host.store.changes.tracking
+    tracking: Tracking = connection.front.host.store.changes.tracking
     return tracking
 
 

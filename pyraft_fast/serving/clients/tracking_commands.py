@@ -43,7 +43,7 @@ def client_tracking(connection: Connection, words: Words) -> Any:
     else:
         raise CommandError("syntax error")
     connection.block()
-    connection.desk.call_soon(connection.unblock, Status("OK"), None)
+    connection.front.loop.call_soon(connection.unblock, Status("OK"), None)
     return NO_REPLY
 
 
@@ -64,7 +64,7 @@ def _read_options(connection: Connection, words: Words) -> tuple[frozenset[str],
             raise CommandError("A client can only redirect to a single other client")
         else:
             redirect = integer(value)
-            if redirect not in connection.desk.clients:
+            if redirect not in connection.front.clients:
                 raise CommandError("The client ID you want redirect to does not exist")
     return frozenset(modes), redirect, prefixes
 

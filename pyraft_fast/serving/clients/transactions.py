@@ -14,74 +14,80 @@ Behind WATCH all of it is one command of the log, which does nothing where a wat
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._resp import encode_into
-from pyraft_fast.errors import CommandError, ExecAbort, RaftException, TryAgain
+from pyraft_fast.errors import CommandError, ExecAbort, NoPerm, OutOfMemory, RaftException, TryAgain
 from pyraft_fast.limits import COMMAND_BYTES_MAX, REPLY_BYTES_MAX, TRANSACTION_COMMANDS_MAX
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
 from pyraft_fast.worker.commands.once import NAME as ONCE
-from pyraft_fast.worker.growth import out_of_memory
+from pyraft_fast.worker.gate import WAIT
 from pyraft_fast.worker.records import OURS
 from pyraft_fast.worker.waiting import Wait
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.connection import Connection
-    from pyraft_fast.serving.clients.dispatch import Desk
     from pyraft_fast.worker.data.watches import Watch, Watched
 
 SELECT: Final = "select"
 QUEUED: Final = Status("QUEUED")
+# Commands about the node or the connection that answer at once, and so can run like reads
+INLINE: Final = frozenset(
+    {"cluster", "command", "info", "lastsave", "latency", "lolwut", "memory", "module", "pubsub"}
+    | {"role", "sentinel|masters", "slowlog", "time", "wait", "acl|whoami", "config|get"}
+    | {f"client|{verb}" for verb in ("getname", "id", "info", "list", "setinfo", "setname")}
+)
 
 
 class Transaction(Origin):
-    """What a connection sent since its MULTI; from EXEC on the one whom the answers go to.
+    """The commands that a connection has sent since MULTI. From EXEC on it collects their answers.
 
-    Each answer is encoded when it is there: a handler may return what the next one changes.
+    Each answer is encoded at once, because a handler may return what the next one changes.
     """
-
-    __slots__ = (
-        "_answered", "_connection", "_instead", "_is_read", "_is_told", "_nbytes", "_watch",
-        "commands", "is_broken", "offset",
-    )  # fmt: skip
 
     def __init__(self, connection: Connection) -> None:
         super().__init__()
+        self.connection = connection
         self.level = connection.level
         self.offset = connection.offset  # of the database that the next command works in
         self.commands: list[tuple[Row, list[str]]] = []
         self.is_broken = False  # a command was refused, so EXEC is, too
-        self._connection = connection
         self._nbytes = 0
         self._answered = 0  # of the commands; `out` has their answers
-        self._instead: Any = None  # in the place of all answers: an error, or nil
+        self._instead: Any = None  # replaces all answers: an error, or nil
         self._is_read = False  # all of it is one read, which returns a list
-        self._is_told = False
-        self._watch: Watch | None = None  # that must be whole
+        self._is_awaited = False  # the connection is blocked until EXEC is answered
+        self._watch: Watch | None = None  # that must be intact
+        connection.caller.is_queueing = True
 
-    @property
-    def connection(self) -> Connection:
-        """Who sent it."""
-        return self._connection
+    def accept(self, connection: Connection, row: Row, words: list[str]) -> bool:
+        """Take a command that the gate has admitted. False: it has to come again later."""
+        try:
+            if row.name == "exec":
+                return self._exec()
+            if row.name in OURS and OURS[row.name].in_multi:
+                connection.run_alone(row, words)
+            else:
+                self._add(row.whole, words)  # no command waits inside a transaction
+                connection.reply(QUEUED)
+        except RaftException as error:
+            self.is_broken = True
+            connection.reply(error)
+        return True
 
-    def add(self, row: Row, words: list[str]) -> None:
-        """Take one more command. Raises RaftException for one that cannot be in a transaction."""
+    def _add(self, row: Row, words: list[str]) -> None:
+        function, connection = row.function, self.connection
         if row.name == ONCE:
             raise CommandError("RAFT.ONCE carries one write, and is not for transactions")
-        row = row.whole  # nobody waits inside a transaction
-        if row.at_once:
-            row = _stand_in(row, self._connection)
-        elif row.name == SELECT and row.connection:
+        if row.name == SELECT and row.connection:
             row = self._select(row, words)
-        elif row.refuses:
-            row.function(None, words)
         elif not (row.write or row.read):
-            raise CommandError("Command not allowed inside a transaction")
-        elif self._connection.desk.is_full and self._connection.desk.has_no_room(row, words):
-            raise out_of_memory()
+            if not (row.at_once or INLINE & {row.name, "|".join(words[:2]).lower()}):
+                raise CommandError("Command not allowed inside a transaction")
+            subject = connection if row.connection else connection.front.host
+            row = row.as_read(lambda _, words: function(subject, words))
         self._nbytes += sum(map(len, words))
         if len(self.commands) >= TRANSACTION_COMMANDS_MAX or self._nbytes > COMMAND_BYTES_MAX:
             raise CommandError(
@@ -92,9 +98,9 @@ class Transaction(Origin):
 
     def _select(self, row: Row, words: list[str]) -> Row:
         """SELECT counts for the commands behind it at once, and for its connection at EXEC."""
-        connection = self._connection
+        connection = self.connection
         try:
-            offset = self.offset = connection.desk.rows.select(words[1])
+            offset = self.offset = connection.front.rows.select(words[1])
         except RaftException:
             connection.keep_out()
             raise
@@ -103,42 +109,57 @@ class Transaction(Origin):
             connection.enter(offset)
             return Status("OK")
 
-        return as_read(row, enter)
+        return row.as_read(enter)
 
-    def has_no_room(self, desk: Desk) -> bool:
-        """Where a node is full: whether any of the commands may need more memory."""
-        return any(desk.has_no_room(row, words) for row, words in self.commands)
-
-    def execute(self, desk: Desk) -> None:
-        """Let all of it take effect; the connection is blocked until that is answered.
-
-        Raises CommandError when it does not fit into an entry of the log; then nothing happens.
-        """
+    def _exec(self) -> bool:
+        connection, front = self.connection, self.connection.front
+        verdict = self._admit_again()
+        if verdict is WAIT or (verdict is None and front.proposer.full):
+            connection.caller.is_queueing = True
+            connection.hold()
+            return False
+        watched = discard(connection)
+        if verdict is not None or not (self.commands or watched):
+            connection.reply([] if verdict is None else verdict)
+            return True
         for row, _ in self.commands:
             row.tally.calls += 1
-        if any(row.write for row, _ in self.commands):
-            desk.proposer.write_together(self, self.commands)
-            self._connection.block()
+        if watched is not None:
+            front.watching.propose(self, watched)
+            self._watch = watched.watch
+        elif any(row.write for row, _ in self.commands):
+            front.proposer.write_together(self, self.commands)
+        else:
+            self._is_read = True
+            front.reader.read(self, _as_one(self.commands), ["exec"])
+        if self.waiting:
+            self._is_awaited = True
+            connection.block()
+        else:
+            connection.reply(self._reply())
+        return True
+
+    def _admit_again(self) -> Any:
+        """The gate's verdict at EXEC: the node and the user's rules may have changed by now."""
+        if self.is_broken:
+            return ExecAbort("Transaction discarded because of previous errors.")
+        front, caller = self.connection.front, self.connection.caller
+        caller.is_queueing = False
+        for at, (row, words) in enumerate(self.commands):
+            verdict = front.gate.admit(caller, row, words)
+            if isinstance(verdict, OutOfMemory):
+                return ExecAbort(f"Transaction discarded because of: {verdict.wire()}")
+            if isinstance(verdict, (NoPerm, CommandError)):  # as in Redis, the others still run
+                self.commands[at] = row.failing(verdict), words
+            elif verdict is not None:
+                return verdict
+            elif caller.is_restricted:
+                self.commands[at] = front.permissions.signed(self.connection, row, words)
+        return front.gate.unavailable()
+
+    def deliver(self, value: Any, source: Any) -> None:
+        if self._instead is not None:
             return
-        self._is_read = True
-        self._connection.block()
-        desk.read(self, _as_one(self.commands), ["exec"])
-        if not self.waiting:  # answered already; who called this goes on with what comes next
-            self._is_told = True
-            self._connection.blocked = False
-            self._connection.answer(self._reply())
-
-    def execute_if_whole(self, desk: Desk, watched: Watched) -> None:
-        """The same, if no key of a watch has changed by then; otherwise EXEC answers nil."""
-        for row, _ in self.commands:
-            row.tally.calls += 1
-        desk.watching.propose(self, watched)
-        self._watch = watched.watch
-        self._connection.block()
-
-    def answer(self, value: Any) -> None:
-        """Of Origin."""
-        self.waiting -= 1
         if self._watch is not None:
             if not isinstance(value, list):  # else the answers are in `out`
                 self._instead = value
@@ -156,49 +177,32 @@ class Transaction(Origin):
         self._answered += 1
         if isinstance(value, Wait):
             value = value.otherwise
-        encode_into(self.out, value, self._connection.proto, row)
+        encode_into(self.out, value, self.connection.proto, row)
         if len(self.out) > REPLY_BYTES_MAX:
             del self.out[begin:]
             error = f"the answers of a transaction have at most {REPLY_BYTES_MAX:,} bytes"
-            encode_into(self.out, CommandError(error), self._connection.proto, row)
+            encode_into(self.out, CommandError(error), self.connection.proto, row)
 
     def refuse(self, error: RaftException) -> None:
         """Of Origin. What the writes are told counts, which may have happened."""
-        self.waiting -= 1
         if self._instead is None or not isinstance(error, TryAgain):
             self._instead = error
         if self._watch is not None:
-            self._connection.desk.watching.forget(self._watch)
+            self.connection.front.watching.forget(self._watch)
+        super().refuse(error)
 
-    def settle(self) -> None:
-        """Of Origin: answer EXEC when the last command is answered."""
-        self.dirty = False
+    def proceed(self) -> None:
+        """Answer EXEC when the last command is answered."""
         if self.reads:
-            self._connection.desk.run_reads(self)
-        if not (self.waiting or self._is_told):
-            self._is_told = True
-            self._connection.unblock(self._reply(), None)
+            self.connection.front.reader.run_reads(self)
+        if self._is_awaited and not self.waiting:
+            self._is_awaited = False
+            self.connection.unblock(self._reply(), None)
 
     def _reply(self) -> Any:
-        if self._instead is not None or self._connection.mute:
+        if self._instead is not None or self.connection.mute:
             return self._instead
         return {"bypass": b"*%d\r\n" % self._answered + self.out}
-
-    def lapse(self, error: RaftException) -> None:
-        """Of Origin: its connection is closed, which says it all."""
-
-
-def _stand_in(row: Row, connection: Connection) -> Row:
-    """PING and the like, which are asked about a connection, as a read of the data."""
-    function = row.function
-    return as_read(row, lambda _, words: function(connection, words))
-
-
-def as_read(row: Row, function: Callable[[Any, Any], Any]) -> Row:
-    """A read of the data in the place of a command about a connection."""
-    asked = Row(row.name, function, 1, UNLIMITED, row.failures)
-    asked.read, asked.tally = True, row.tally
-    return asked
 
 
 def _as_one(reads: list[tuple[Row, list[str]]]) -> Row:
@@ -212,56 +216,20 @@ def _as_one(reads: list[tuple[Row, list[str]]]) -> Row:
     return together
 
 
-def run_queueing(desk: Desk, connection: Connection, commands: list[list[str]]) -> int:
-    """Take what comes behind a MULTI, up to its end; returns how many commands were taken."""
-    for position, words in enumerate(commands):
-        transaction: Transaction | None = connection.transaction
-        if transaction is None or connection.closing:
-            return position
-        row = connection.rows.find(words[0], transaction.offset)
-        if row is None or not row.least <= len(words) <= row.most:
-            transaction.is_broken = True
-            connection.reply(desk.unusable(connection, row, words))
-        elif row.name == "exec":
-            return position + _end(desk, connection, transaction)
-        elif row.name in OURS and OURS[row.name].in_multi:
-            desk.run_alone(connection, row, words)
-        else:
-            _queue(connection, transaction, row, words)
-    return len(commands)
+def discard(connection: Connection) -> Watched | None:
+    """End a client's transaction, if it has one, and its watch. Returns the watch."""
+    if isinstance(connection.transaction, Transaction):
+        connection.transaction = None
+    connection.caller.is_queueing = False
+    watched: Watched | None = connection.front.watching.leave(connection)
+    return watched
 
 
-def _queue(connection: Connection, transaction: Transaction, row: Row, words: list[str]) -> None:
-    try:
-        transaction.add(row, words)
-    except RaftException as error:
-        transaction.is_broken = True
-        connection.reply(error)
-    else:
-        connection.reply(QUEUED)
-
-
-def _end(desk: Desk, connection: Connection, transaction: Transaction) -> int:
-    """EXEC. Returns 1, or 0 when it is to come again, as there is no room for more writes now."""
-    refusal = desk.refusal()
-    if transaction.is_broken:
-        refusal = ExecAbort("Transaction discarded because of previous errors.")
-    elif refusal is None and desk.is_full and transaction.has_no_room(desk):
-        refusal = ExecAbort(f"Transaction discarded because of: {out_of_memory().wire()}")
-    elif refusal is None and desk.proposer.full:
-        return 0
-    connection.transaction = None
-    watch = desk.watching.leave(connection)
-    if refusal is not None:
-        connection.reply(refusal)
-    elif watch is None and not transaction.commands:
-        connection.reply([])
-    else:
-        try:
-            if watch is None:
-                transaction.execute(desk)
-            else:
-                transaction.execute_if_whole(desk, watch)
-        except CommandError as error:
-            connection.reply(error)
-    return 1
+def refused(connection: Connection, row: Row | None, error: RaftException) -> RaftException:
+    """The gate has refused a command, which spoils its transaction. Returns the error to send."""
+    if row is not None and row.name == "exec" and connection.caller.is_authenticated:
+        discard(connection)
+        return ExecAbort(f"Transaction discarded because of: {error.wire().removeprefix('ERR ')}")
+    if isinstance(connection.transaction, Transaction):
+        connection.transaction.is_broken = True
+    return error

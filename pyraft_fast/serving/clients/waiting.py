@@ -19,14 +19,14 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from pyraft_fast.errors import SURELY_NOT, RaftException
 from pyraft_fast.future import Future
-from pyraft_fast.serving.clients.dispatch import Call
+from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.clients.parked import Parked
-from pyraft_fast.serving.replica.execution import IDLE_SCORE_MIN
+from pyraft_fast.serving.replica.reader import IDLE_SCORE_MIN
 from pyraft_fast.worker.data.databases import database_at
 from pyraft_fast.worker.waiting import Wait, give_back_of
 
 if TYPE_CHECKING:
-    from pyraft_fast.serving.clients.dispatch import Desk
+    from pyraft_fast.serving.clients.front import Front
     from pyraft_fast.serving.replica.row import Row
     from pyraft_fast.worker.data.store import Store
 
@@ -85,19 +85,19 @@ class Attempt(Call):
 
     waiter: Waiter
 
-    def answer(self, value: Any) -> None:
+    def deliver(self, value: Any, source: Any) -> None:
         """Of Origin: at the place of the command, before later entries can pass unnoticed."""
         if isinstance(value, Wait):
             self.waiter.waits.park(self.waiter, value)
-        super().answer(value)
+        super().deliver(value, source)
 
 
 class Waits:
     """Everybody who waits at this node. Loop thread only."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, desk: Desk) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, front: Front) -> None:
         self._loop = loop
-        self._desk = desk
+        self._front = front
         # Who waits for each key, by database. Stores look here whether a key counts.
         self._queues: dict[int, dict[Any, Queues]] = {}
         self.waiters: dict[Waiter, None] = {}
@@ -112,15 +112,9 @@ class Waits:
         self.waiters[waiter] = None
         self._queues.setdefault(waiter.database, {})  # looked at from here on
         row.idle_score = IDLE_SCORE_MIN  # where there seems to be nothing, the log is not asked
-        self._desk.look_once(row, words)
+        self._front.reader.look_once(row, words)
         self._try(waiter)
         return waiter
-
-    def run(self, row: Row, words: Any, offset: int) -> Future:
-        """Run a command that does not wait; the future gets its answer."""
-        call = Call(list(words), offset, Future(words))
-        self._desk.take_row(call, row)
-        return call.future
 
     def _try(self, waiter: Waiter) -> None:
         if waiter.is_trying or waiter.done():
@@ -132,7 +126,7 @@ class Waits:
         attempt = Attempt(list(waiter.cmd), waiter.worker_offset, Future(waiter.cmd))
         attempt.waiter = waiter
         attempt.future.add_done_callback(lambda done: self._tried(waiter, done.value))
-        self._desk.take_row(attempt, waiter.row)
+        self._front.calls.resume(attempt, waiter.row)
 
     def _tried(self, waiter: Waiter, value: Any) -> None:
         waiter.is_trying = False
@@ -162,10 +156,10 @@ class Waits:
         """Nobody else has it, so this goes on until it is written, or may be."""
         call = Call(words, offset, Future(words))
         call.future.add_done_callback(lambda done: self._was_put_back(words, offset, done.value))
-        self._desk.write_last(call)
+        self._front.calls.write_last(call)
 
     def _was_put_back(self, words: Any, offset: int, value: Any) -> None:
-        if isinstance(value, SURELY_NOT) and self._desk.closed is None:
+        if isinstance(value, SURELY_NOT) and self._front.gate.closed is None:
             self._loop.call_later(AGAIN_SECONDS, self._put_back, words, offset)
 
     def park(self, waiter: Waiter, wait: Wait) -> None:
@@ -231,7 +225,7 @@ class Waits:
         return hits
 
     def _store(self, database: int) -> Store:
-        return self._desk.host.store.databases.enter(database)
+        return self._front.host.store.databases.enter(database)
 
     def touched(self, keys: Keys) -> None:
         """An entry has changed these keys, or may have."""

@@ -11,27 +11,25 @@ watches nobody needs any more, also those of its earlier starts, and an entry ta
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.limits import WATCH_BYTES_MAX
 from pyraft_fast.protocol.replies import NIL_ARRAY
-from pyraft_fast.serving.clients.dispatch import Call
-from pyraft_fast.serving.replica.apply import RIDING, Applier
-from pyraft_fast.serving.replica.inner import Inner
+from pyraft_fast.serving.clients.calls import Call
+from pyraft_fast.serving.replica.apply import RIDING
 from pyraft_fast.serving.replica.row import NOWHERE
 from pyraft_fast.serving.replica.rows import nowhere
+from pyraft_fast.serving.replica.shard import Shard
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
 from pyraft_fast.worker.data.databases import database_at
 from pyraft_fast.worker.data.watches import EXEC, LEVEL, UNWATCH, WATCH, Watch, Watched, cost_of
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.connection import Connection
-    from pyraft_fast.serving.clients.dispatch import Desk
+    from pyraft_fast.serving.clients.front import Front
     from pyraft_fast.serving.clients.transactions import Transaction
-    from pyraft_fast.serving.upgrades.versions import Versions
     from pyraft_fast.worker.words import Words
 
 INSIDE_BITS: Final = 40  # of a position, below the place inside an EXEC
@@ -40,15 +38,11 @@ INSIDE_BITS: Final = 40  # of a position, below the place inside an EXEC
 class Watching:
     """Loop thread only."""
 
-    def __init__(
-        self, desk: Desk, versions: Versions, applier: Callable[[], Applier], inner: Inner
-    ) -> None:
-        self._desk = desk
-        self._inner = inner
-        self._versions = versions
-        self._applier = applier
-        self._databases = desk.host.store.databases
-        watches = desk.host.store.watches
+    def __init__(self, front: Front, shard: Shard) -> None:
+        self._front = front
+        self._shard = shard
+        self._databases = front.host.store.databases
+        watches = front.host.store.watches
         watches.execute = self._execute
         watches.counts = self._counts
         self._by_client: dict[Connection, Watched] = {}
@@ -62,7 +56,7 @@ class Watching:
 
         Raises RaftException where they cannot be watched.
         """
-        error = self._desk.refusal() or self._versions.need(LEVEL, WATCH)
+        error = self._shard.versions.need(LEVEL, WATCH)
         if client.offset == NOWHERE:
             error = nowhere()
         if error is not None:
@@ -71,10 +65,10 @@ class Watching:
         nbytes = cost_of(keys) + (0 if known is None else known.nbytes)
         if nbytes > WATCH_BYTES_MAX:
             raise CommandError(f"a client can watch keys of {WATCH_BYTES_MAX:,} bytes at most")
-        proposer = self._desk.proposer
+        proposer = self._front.proposer
         if known is None:
             self._number += 1
-            watch = Watch(self._applier().incarnation, proposer.start, self._number)
+            watch = Watch(self._shard.applier.incarnation, proposer.start, self._number)
             known = Watched(watch, 0, ())
         number = database_at(client.offset)
         is_new = number not in known.databases
@@ -96,7 +90,7 @@ class Watching:
         ]
         databases = () if watched.databases == (0,) else watched.databases
         words = [EXEC, list(watched.watch), writes, *databases]
-        self._desk.proposer.write(transaction, words, SYSTEM_OFFSET)
+        self._front.proposer.write(transaction, words, SYSTEM_OFFSET)
         self._waiting[watched.watch] = transaction
 
     def forget(self, watch: Watch) -> None:
@@ -105,14 +99,14 @@ class Watching:
 
     def second_passed(self) -> None:
         """Take away the watches of this node that no client has."""
-        clients, proposer = self._desk.clients, self._desk.proposer
+        clients, proposer = self._front.clients, self._front.proposer
         for client in [one for one in self._by_client if one.id not in clients]:
             del self._by_client[client]
         used = {watched.watch for watched in self._by_client.values()}
-        incarnation = self._applier().incarnation
+        incarnation = self._shard.applier.incarnation
         known = [store.watches.of(incarnation) for store in self._databases.all()]
         unused = {watch for watches in known for watch in watches} - used
-        if unused and proposer.serving and not (proposer.full or self._desk.refusal()):
+        if unused and proposer.serving and not (proposer.full or self._front.gate.unavailable()):
             words = [UNWATCH, list(map(list, sorted(unused)))]
             proposer.write(Call(words, SYSTEM_OFFSET, Future(words)), words, SYSTEM_OFFSET)
 
@@ -120,7 +114,7 @@ class Watching:
 
     def _counts(self) -> bool:
         """Of Watches: whether a command of the log runs, and no read that only this node has."""
-        applier = self._applier()
+        applier = self._shard.applier
         return applier.applying and not applier.position & RIDING
 
     def _execute(self, node: Any, words: Words) -> Any:
@@ -134,7 +128,7 @@ class Watching:
             watches.end(watch)
         if not is_whole:
             return NIL_ARRAY
-        store, applier = node.store, self._applier()
+        store, applier = node.store, self._shard.applier
         store.notes.end(EXEC, store.data, store.deadlines)  # each write has notes of its own
         place = applier.position
         if transaction is None:
@@ -154,6 +148,6 @@ class Watching:
 
     def _run(self, words: Words, position: int) -> Any:
         """Run a write as if it stood in the log by itself; the place decides its dice."""
-        self._applier().position = position
+        self._shard.applier.position = position
         offset, words = (words[0], words[1:]) if isinstance(words[0], int) else (0, words)
-        return self._inner.run(offset, words)
+        return self._shard.applier.run_inner(offset, words)

@@ -10,8 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Protocol
 
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.serving.divergence.digests import (
@@ -30,7 +29,6 @@ from pyraft_fast.serving.divergence.diverged import mark_diverged
 from pyraft_fast.serving.divergence.holding import Holder
 from pyraft_fast.serving.divergence.running_digest import ALL, Track
 from pyraft_fast.serving.host import Host
-from pyraft_fast.serving.replica.consensus_link import Consensus
 from pyraft_fast.serving.replica.members import Members
 
 logger = logging.getLogger(__name__)
@@ -47,13 +45,13 @@ CURE: Final = (
 )
 
 
-class Means(NamedTuple):
-    """What the guard does to its node."""
+class GuardOwner(Protocol):
+    """The shard, as its guard sees it."""
 
-    consensus: Callable[[], Consensus | None]  # who passes notes on
-    halt: Callable[[], None]  # serve nothing from now on
-    fail: Callable[[str, int], None]  # stop the node
-    arm: Callable[[], None]  # call `sweep` in a while
+    def send_note(self, nid: str, note: bytes) -> None: ...
+    def halt(self) -> None: ...
+    def arm(self) -> None: ...
+    def fail(self, text: str, status: int) -> None: ...
 
 
 class Guard:
@@ -64,7 +62,7 @@ class Guard:
         host: Host,
         mode: str,
         loop: asyncio.AbstractEventLoop,
-        means: Means,
+        owner: GuardOwner,
         folder: str,
     ) -> None:
         self.track = Track(mode, host.store)
@@ -73,10 +71,10 @@ class Guard:
         self.agreed = 0  # in mode `all`: the highest index a majority is known to agree up to
         self.holder: Holder | None = None
         if mode == ALL:
-            self.holder = Holder(loop, lambda: self.track.index, lambda: self.agreed, means.arm)
+            self.holder = Holder(loop, lambda: self.track.index, lambda: self.agreed, owner.arm)
         self._host = host
         self._loop = loop
-        self._means = means
+        self._owner = owner
         self._folder = folder
         self._told = 0.0  # loop time of the last note about this node
         self._judged = 0  # the index at the last `turn`
@@ -123,12 +121,7 @@ class Guard:
         if self.judge.alone:
             self.track.fresh.clear()
         else:
-            self._send("", encode(self.judge.report()))
-
-    def _send(self, nid: str, note: bytes) -> None:
-        consensus = self._means.consensus()
-        if consensus is not None:
-            consensus.digests(nid, note)
+            self._owner.send_note("", encode(self.judge.report()))
 
     def heard(self, nid: str, data: bytes) -> None:
         """A note of another node came."""
@@ -186,7 +179,7 @@ class Guard:
     def _halt(self, verdict: Verdict) -> None:
         self.halted = True
         self._verdict = verdict
-        self._means.halt()
+        self._owner.halt()
         self._tell()  # the others must know what this node had, or they could not judge themselves
         text = f"data differ from those of {_nodes(verdict.others)} at entry {verdict.index}"
         self._host.log_error(f"{text}; serving nothing any more")
@@ -201,13 +194,13 @@ class Guard:
     def _ask(self, low: int, high: int) -> None:
         if self._verdict is not None:
             for nid in self._verdict.others:
-                self._send(nid, encode(Ask(low, high)))
+                self._owner.send_note(nid, encode(Ask(low, high)))
 
     def _answer(self, nid: str, ask: Ask) -> None:
         details = self.track.details(ask.low) if ask.low == ask.high else None
         commands = [] if details is None else list(details.digests)
         pairs = self.track.between(ask.low, ask.high, PAIRS_MAX)
-        self._send(nid, encode(Answer(ask.low, ask.high, pairs, commands)))
+        self._owner.send_note(nid, encode(Answer(ask.low, ask.high, pairs, commands)))
 
     def _answered(self, answer: Answer) -> None:
         verdict = self._verdict
@@ -231,7 +224,7 @@ class Guard:
     def _stop(self) -> None:
         verdict = self._verdict
         if verdict is not None:
-            self._means.fail(self._text(verdict), EXIT_DIVERGED)
+            self._owner.fail(self._text(verdict), EXIT_DIVERGED)
 
     def _text(self, verdict: Verdict) -> str:
         whose = (

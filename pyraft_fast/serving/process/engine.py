@@ -27,7 +27,7 @@ from pyraft_fast.limits import CALLS_MAX
 from pyraft_fast.link.loop import new_loop
 from pyraft_fast.security.files import check_files
 from pyraft_fast.serving.callbacks import Callbacks
-from pyraft_fast.serving.clients.dispatch import Call, crowded_out, misfit
+from pyraft_fast.serving.clients.calls import Call, crowded_out
 from pyraft_fast.serving.clients.parked import Parked
 from pyraft_fast.serving.divergence.diverged import refuse_diverged
 from pyraft_fast.serving.host import Host
@@ -43,12 +43,14 @@ from pyraft_fast.serving.replica.shard import Spawn
 from pyraft_fast.settings import Settings
 from pyraft_fast.worker.data.copies import copied, handed_out
 from pyraft_fast.worker.data.dice import Dice
+from pyraft_fast.worker.gate import Caller
 from pyraft_fast.worker.waiting import Look
 
 logger = logging.getLogger(__name__)
 
 STOP_SECONDS: Final = 5.0
 SETTLE_SECONDS_MAX: Final = 10.0  # of a start, for members to say what they can
+HANDLER: Final = Caller(is_nested=True)
 CALLS_PER_TURN: Final = 1024  # in-process commands that are dispatched before clients are looked at
 SpawnMaker = Callable[[Settings, socket.socket, int], Spawn]
 CHILD_STOP_SHARE: Final = 0.75  # of the time to stop that consensus gets to hand over
@@ -93,49 +95,49 @@ class Engine:
     def role(self) -> str:
         """leader, follower, candidate, learner, joining or removed."""
         service = self._service
-        return service.role.role if service is not None else NO_ROLE.role
+        return service.shard.role.role if service is not None else NO_ROLE.role
 
     @property
     def term(self) -> int:
         """The current term, as consensus last said."""
         service = self._service
-        return service.role.term if service is not None else 0
+        return service.shard.role.term if service is not None else 0
 
     @property
     def leader_nid(self) -> str:
         """Who leads, "" when nobody is known to."""
         service = self._service
-        return service.role.leader_nid if service is not None else ""
+        return service.shard.role.leader_nid if service is not None else ""
 
     @property
     def leader_addr(self) -> str:
         """The leader's address, "" when unknown."""
         service = self._service
-        return service.role.leader_addr if service is not None else ""
+        return service.shard.role.leader_addr if service is not None else ""
 
     @property
     def serving(self) -> bool:
         """Whether writes can be sent: a leader is known and reachable."""
         service = self._service
-        return service.role.serving if service is not None else False
+        return service.shard.role.serving if service is not None else False
 
     @property
     def applied_index(self) -> int:
         """Index of the last applied log entry."""
         service = self._service
-        return service.applier.index if service is not None else 0
+        return service.shard.applier.index if service is not None else 0
 
     @property
     def snapshot_index(self) -> int:
         """Index of the newest snapshot (0: none)."""
         service = self._service
-        return service.saving.index if service is not None else 0
+        return service.shard.saving.index if service is not None else 0
 
     @property
     def members(self) -> Members:
         """The membership that the log has led to here."""
         service = self._service
-        return service.applier.members if service is not None else NOBODY
+        return service.shard.applier.members if service is not None else NOBODY
 
     @property
     def random(self) -> Dice:
@@ -146,13 +148,13 @@ class Engine:
         service = self._service
         if service is None or not self.in_loop():
             return Dice(time.time_ns())
-        return service.applier.dice
+        return service.shard.applier.dice
 
     @property
     def started_ms(self) -> int:
         """When this start began, epoch milliseconds of this machine's clock."""
         service = self._service
-        return service.started_ms if service is not None else 0
+        return service.shard.started_ms if service is not None else 0
 
     @property
     def running(self) -> bool:
@@ -181,20 +183,20 @@ class Engine:
     def knows_users(self) -> bool:
         """Whether the node knows enough of the users to say who may see its status."""
         service = self._service
-        if service is None or not service.started.done():
+        if service is None or not service.shard.started.done():
             return False
-        return service.is_current or service.door.allows(["info"], service.role.serving)
+        return service.shard.is_current or service.door.allows(["info"])
 
     def reset_stats(self) -> None:
         """Zero the counters."""
         if self._service is not None:
-            self._service.desk.stats.reset()
-            self._service.gate.reset_stats()
-            self._service.rows.failures.clear()
-            self._service.rows.reset_stats()
-            self._service.proposer.refused.reset()
-            self._service.proposer.commits.reset()
-            self._service.callbacks.failures = 0
+            self._service.front.stats.reset()
+            self._service.shard.read_queue.reset_stats()
+            self._service.shard.rows.failures.clear()
+            self._service.shard.rows.reset_stats()
+            self._service.shard.proposer.refused.reset()
+            self._service.shard.proposer.commits.reset()
+            self._service.shard.callbacks.failures = 0
             self._host.store.changes.evicted = 0
 
     def in_loop(self) -> bool:
@@ -222,7 +224,7 @@ class Engine:
         service = self._service
         try:
             if service is not None:
-                service.started.get()
+                service.shard.started.get()
                 self._host.log_info(f"serves clients at {self.where}")
         except RaftException as error:
             self.stop(0.5)
@@ -304,7 +306,7 @@ class Engine:
                     loop.run_forever()
                 except BaseException:  # sys.exit() in a callback that ran in this thread
                     logger.exception("the serving thread of node %s failed", self.settings.nid)
-                    service.fail("its serving thread failed; see the lines above", 1)
+                    service.shard.fail("its serving thread failed; see the lines above", 1)
             loop.run_until_complete(asyncio.sleep(0))  # transports finish closing
             loop.run_until_complete(loop.shutdown_default_executor())
         finally:
@@ -331,7 +333,7 @@ class Engine:
             loop.call_soon_threadsafe(service.stop, timeout * CHILD_STOP_SHARE)
         if self.in_loop():
             return
-        while not self._ended.wait(timeout) and service.writes_last:
+        while not self._ended.wait(timeout) and service.shard.writes_last:
             pass
         with self._lock:
             if self._thread is not thread:
@@ -360,7 +362,7 @@ class Engine:
         self._loop = None
         self._give_back()
         if self._service is not None:
-            self._service.desk.forsake_clients()
+            self._service.front.forsake_clients()
 
     # Commands of this process
 
@@ -401,14 +403,15 @@ class Engine:
         return future
 
     def _submit_inside(self, service: Service, call: Call) -> None:
-        row = service.rows.find_at(call.offset, call.words[0]) if call.words else None
-        if row is not None and not row.least <= len(call.words) <= row.most:
-            call.finish(misfit(row))
-        elif row is not None and not row.write:  # at the time and place of the handler that asks
+        row: Any = service.shard.rows.find_at(call.offset, call.words[0]) if call.words else None
+        verdict = service.front.gate.admit(HANDLER, None if row is None else row.whole, call.words)
+        if verdict is not None:
+            call.finish(verdict)
+        elif not row.write:  # at the time and place of the handler that asks
             value = row.perform(self._host, call.words)
             # Through the stored object a handler may change the data, as it does on older nodes.
             call.finish(handed_out(value) if self._host.store.level > 1 else value)
-        elif row is not None and not service.desk.alone:
+        elif not service.front.reader.alone:
             call.finish(
                 CommandError(
                     f"a handler cannot send {row.name!r} through the log of its own node; call "
@@ -425,7 +428,7 @@ class Engine:
             return
         for _ in range(min(len(calls), CALLS_PER_TURN)):
             service.call(calls.popleft())
-        service.settle()
+        service.shard.settle()
         if calls and self._loop is not None and not self._calls_queued:
             self._calls_queued = True  # clients have their turn before the rest
             self._loop.call_soon(self._take_calls)
@@ -441,7 +444,7 @@ class Engine:
 
     def _ask(self, name: str, *fields: Any) -> Future:
         future = Future((name, *fields))
-        self._in_loop_soon(future, lambda service: service.ask(future, Request(name, fields)))
+        self._in_loop_soon(future, lambda service: service.shard.ask(future, Request(name, fields)))
         return future
 
     def _settings_changed(self) -> None:
@@ -471,15 +474,15 @@ class Engine:
         future = Future(("catch up",))
 
         def has_read(service: Service, reading: Future) -> None:
-            is_young = service.applier.founded_ms >= service.started_ms
+            is_young = service.shard.applier.founded_ms >= service.shard.started_ms
             age = time.monotonic() - service.born
-            if age < SETTLE_SECONDS_MAX and service.versions.is_settling(is_young):
+            if age < SETTLE_SECONDS_MAX and service.shard.versions.is_settling(is_young):
                 future.set(TryAgain("the nodes have yet to agree on the commands of the program"))
             else:
-                future.set(reading.value)
+                future.set(service.shard.gate.unavailable() or reading.value)
 
         def read(service: Service) -> None:
-            service.front.catch_up().add_done_callback(partial(has_read, service))
+            service.front.reader.catch_up().add_done_callback(partial(has_read, service))
 
         self._in_loop_soon(future, read)
         return future
@@ -489,12 +492,14 @@ class Engine:
         look = Look(name)
 
         def begin(service: Service) -> None:
-            row = Row(name, lambda node, words: function(), 1, UNLIMITED, service.rows.failures)
+            row = Row(
+                name, lambda node, words: function(), 1, UNLIMITED, service.shard.rows.failures
+            )
             row.read = True
             waiting = service.waits.begin(row, [name], 0)
             waiting.add_done_callback(lambda done: look.set(done.value))
             look.parked(lambda: self._leave(waiting))
-            service.settle()
+            service.shard.settle()
 
         self._in_loop_soon(look, begin)
         return look
@@ -521,17 +526,17 @@ class Engine:
     def begin_backup(self) -> Future:
         """Begin a backup of now for a client that fetches it; the answer is its name."""
         future = Future(("backup",))
-        self._in_loop_soon(future, lambda service: service.saving.backups.begin(future))
+        self._in_loop_soon(future, lambda service: service.shard.saving.backups.begin(future))
         return future
 
     def read_backup(self, name: str, offset: int) -> Future:
         """A piece of it; see `Backups.read`."""
         future = Future(("backup",))
-        self._in_loop_soon(future, lambda at: at.saving.backups.read(future, name, offset))
+        self._in_loop_soon(future, lambda at: at.shard.saving.backups.read(future, name, offset))
         return future
 
     def checkpoint(self, filename: str | None = None) -> Future:
         """Write a snapshot now; the answer is its path, or `filename`, where a copy then lies."""
         future = Future(("checkpoint",))
-        self._in_loop_soon(future, lambda service: service.saving.want(future, filename))
+        self._in_loop_soon(future, lambda service: service.shard.saving.want(future, filename))
         return future

@@ -11,11 +11,10 @@ import time
 from typing import Any, Final
 
 from pyraft_fast.limits import CLIENTS_MAX
-from pyraft_fast.serving.clients.removal import REMOVED
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.process.service import Service
 from pyraft_fast.serving.replica.members import Member
-from pyraft_fast.serving.replica.roles import LETTERS
+from pyraft_fast.serving.replica.roles import LETTERS, REMOVED
 from pyraft_fast.settings import Settings
 from pyraft_fast.version import VERSION
 
@@ -24,9 +23,9 @@ PROGRESS: Final = ("match", "lag", "contact_ms", "state", "inflight_bytes", "que
 
 def known_members(service: Service) -> list[Member]:
     """Everyone in the cluster; a removed node is not, though its log never says so."""
-    is_out = service.role.role == REMOVED
+    is_out = service.shard.role.role == REMOVED
     nid = service.settings.nid
-    return [m for m in service.applier.members.members if not (is_out and m.nid == nid)]
+    return [m for m in service.shard.applier.members.members if not (is_out and m.nid == nid)]
 
 
 def members_of(service: Service) -> list[dict[str, Any]]:
@@ -59,9 +58,9 @@ def _part_of(role: str, nid: str, members: list[Member]) -> str:
 def _statistics(service: Service) -> dict[str, Any]:
     """What became of commands and memory; the tallies go on counting."""
     return {
-        **service.memory.facts(),
-        "tallies": service.rows.tallies,
-        "other_tallies": (service.rows.unknown, service.proposer.refused),
+        **service.shard.memory.facts(),
+        "tallies": service.shard.rows.tallies,
+        "other_tallies": (service.shard.rows.unknown, service.shard.proposer.refused),
         "tracking_clients": len(service.host.store.changes.tracking.clients),
     }
 
@@ -84,17 +83,17 @@ def gather(host: Host, settings: Settings, service: Service | None) -> dict[str,
     }
     if service is None:
         return found
-    role, stats, status = service.role, service.desk.stats, service.status
-    writer = service.saving.writer
+    role, stats, status = service.shard.role, service.front.stats, service.status
+    writer = service.shard.saving.writer
     wal = dict(status.get("wal", {}))
     members = known_members(service)
     found.update(
-        run_id=f"{service.applier.incarnation:020x}{os.getpid():020x}"[-40:],
-        cluster=service.cluster or status.get("cluster", 0),
-        incarnation=service.applier.incarnation,
+        run_id=f"{service.shard.applier.incarnation:020x}{os.getpid():020x}"[-40:],
+        cluster=service.shard.cluster or status.get("cluster", 0),
+        incarnation=service.shard.applier.incarnation,
         uptime_seconds=int(time.monotonic() - service.born),
-        connected_clients=len(service.desk.clients),
-        clients_max=service.desk.clients_max,
+        connected_clients=len(service.front.clients),
+        clients_max=service.front.clients_max,
         waiting_clients=service.waits.count_parked(),
         connections_total=stats.connections,
         connections_rejected=stats.rejected,
@@ -102,19 +101,19 @@ def gather(host: Host, settings: Settings, service: Service | None) -> dict[str,
         commands_per_second=stats.per_second,
         input_bytes=stats.bytes_in,
         output_bytes=stats.bytes_out,
-        handlers_failed=sum(service.rows.failures.values()),
-        callbacks_failed=service.callbacks.failures,
-        loading=service.desk.loading,
-        last_save_seconds=service.saving.seconds,
+        handlers_failed=sum(service.shard.rows.failures.values()),
+        callbacks_failed=service.shard.callbacks.failures,
+        loading=service.front.gate.loading,
+        last_save_seconds=service.shard.saving.seconds,
         saving=writer.busy,
         last_save_ok=not writer.last_error,
-        log_commands=service.applier.commands,
-        snapshot_index=service.saving.index,
+        log_commands=service.shard.applier.commands,
+        snapshot_index=service.shard.saving.index,
         role=_part_of(role.role, settings.nid, members),
         state=LETTERS.get(role.role, "c"),
         term=role.term,
-        index=service.applier.index,
-        commit_index=max(service.applier.index, int(status.get("commit", 0) or 0)),
+        index=service.shard.applier.index,
+        commit_index=max(service.shard.applier.index, int(status.get("commit", 0) or 0)),
         last_index=int(status.get("last", 0) or 0),
         leader_nid=role.leader_nid,
         leader_addr=role.leader_addr,
@@ -126,13 +125,13 @@ def gather(host: Host, settings: Settings, service: Service | None) -> dict[str,
         syncs=wal.pop("syncs", []),
         wal=wal,
         links_unproven=status.get("links_unproven", []),
-        consensus_pid=service.consensus.pid if service.consensus is not None else 0,
-        consensus_restarts=service.restarts.total,
-        **{f"reads_{level}": count for level, count in service.gate.reads.items()},
-        pending_batches=service.proposer.pending_batches,
-        **service.guard.facts(),
-        **service.versions.facts(),
-        clock_off_ms=service.clocks.off_ms,
+        consensus_pid=service.shard.consensus.pid if service.shard.consensus is not None else 0,
+        consensus_restarts=service.shard.restarts.total,
+        **{f"reads_{level}": count for level, count in service.shard.read_queue.reads.items()},
+        pending_batches=service.shard.proposer.pending_batches,
+        **service.shard.guard.facts(),
+        **service.shard.versions.facts(),
+        clock_off_ms=service.shard.clocks.off_ms,
         **_statistics(service),
     )
     return found

@@ -38,7 +38,7 @@ def usage_of(pid: int) -> Usage:
 def gather(host: Host, settings: Settings, service: Service) -> dict[str, Any]:
     """The facts of INFO, and these. Loop thread only."""
     found = facts.gather(host, settings, service)
-    writer = service.saving.writer
+    writer = service.shard.saving.writer
     found.update(
         unready=why_not_ready(service),
         processes={
@@ -52,13 +52,13 @@ def gather(host: Host, settings: Settings, service: Service) -> dict[str, Any]:
             for store in host.store.databases.selectable()
             if store.data or not store.number
         },
-        commits=service.proposer.commits,
-        rounds=service.gate.round_times,
-        written_total=service.applier.commands_total,
+        commits=service.shard.proposer.commits,
+        rounds=service.shard.read_queue.round_times,
+        written_total=service.shard.applier.commands_total,
         snapshot_bytes=writer.last_bytes,
         snapshot_took_seconds=writer.last_seconds,
         snapshot_failures=writer.failures,
-        recent=list(service.recent),
+        recent=list(service.shard.recent),
         time=time.time(),
         **_disk(settings.folder),
         **_reached(found),
@@ -68,16 +68,16 @@ def gather(host: Host, settings: Settings, service: Service) -> dict[str, Any]:
 
 def why_not_ready(service: Service) -> str:
     """Why this node cannot answer reads and writes now; "" if it can."""
-    refusal = service.desk.refusal()
+    refusal = service.front.gate.unavailable()
     if refusal is not None:
         return str(refusal)
-    if service.role.role == "joining":
+    if service.shard.role.role == "joining":
         return "the node is yet to join its cluster"
-    if not service.role.serving:
+    if not service.shard.role.serving:
         return "no leader is known or reachable"
-    if not service.proposer.serving:
+    if not service.shard.proposer.serving:
         return "the node is yet to learn the time or the commands of the others"
-    return "more writes wait than may" if service.proposer.full else ""
+    return "more writes wait than may" if service.shard.proposer.full else ""
 
 
 def _disk(folder: str) -> dict[str, int]:

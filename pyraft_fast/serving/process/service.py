@@ -1,7 +1,6 @@
 """The serving loop: a shard and its front, from the first client to the last.
 
-The front is the port with its connections, and the commands of this process; `desk` is where both
-go in. Everything here runs in one thread and nothing waits.
+Everything here runs in one thread and nothing waits.
 """
 
 from __future__ import annotations
@@ -12,16 +11,16 @@ import time
 from functools import partial
 from typing import Any, Final
 
-from pyraft_fast.errors import ConfigError
+from pyraft_fast.errors import ClusterDown, ConfigError, RaftException, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.serving.callbacks import Callbacks
-from pyraft_fast.serving.clients import connection_commands, removal
+from pyraft_fast.serving.clients import connection_commands
+from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.clients.connection import Herald
-from pyraft_fast.serving.clients.dispatch import Call, Desk
 from pyraft_fast.serving.clients.door import Door
+from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.permissions import Permissions
 from pyraft_fast.serving.clients.ports import Ports
-from pyraft_fast.serving.clients.silence import close_silent
 from pyraft_fast.serving.clients.subscribing import close_all
 from pyraft_fast.serving.clients.switching import Switching
 from pyraft_fast.serving.clients.tracking import Tracking
@@ -30,21 +29,19 @@ from pyraft_fast.serving.clients.watching import Watching
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.process.exposed import refuse_stranger
 from pyraft_fast.serving.process.stopping import Stopping, refusal
-from pyraft_fast.serving.replica.inner import Inner
+from pyraft_fast.serving.replica.roles import REMOVED
+from pyraft_fast.serving.replica.row import UNLIMITED, Row, fail
 from pyraft_fast.serving.replica.shard import Shard, Spawn
 from pyraft_fast.settings import Settings
-from pyraft_fast.storage import names
-from pyraft_fast.worker.commands.once import NAME as ONCE
-from pyraft_fast.worker.commands.once import Once
+from pyraft_fast.worker.acl.users import LEVEL as USERS_LEVEL
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
 
 STATUS_SECONDS: Final = 1.0
 
 
-class Service(Shard):
+class Service:
     """Loop thread only, but for plain reads of facts."""
 
-    waits: Waits
     _listener: socket.socket
     _secured: socket.socket | None
 
@@ -56,41 +53,27 @@ class Service(Shard):
         loop: asyncio.AbstractEventLoop,
         spawn: Spawn,
     ) -> None:
-        super().__init__(host, settings, callbacks, loop, spawn, connection_commands.COMMANDS)
-        self.front = self.desk = Desk(
-            host,
-            self.rows,
-            self.proposer,
-            self.gate,
-            self.dirty,
-            settings.password,
-            loop.call_soon_threadsafe,
-            self._settle_soon,
+        self.host, self.settings, self.loop = host, settings, loop
+        commands = connection_commands.COMMANDS
+        shard = self.shard = Shard(host, settings, callbacks, loop, spawn, commands, self)
+        front = self.front = Front(loop, shard.rows, shard.reader, shard.settle_soon)
+        self.door = Door(shard)
+        self.waits = shard.rows.waits = Waits(loop, front)
+        front.slow_log.choose(settings)
+        front.limit_clients(settings.clients_max)
+        front.watching = Watching(front, shard)
+        stranger = partial(refuse_stranger, settings)
+        front.permissions = Permissions(front, self.door, shard.applier, stranger)
+        users, channels, changes = (
+            host.store.databases.users,
+            host.store.channels,
+            host.store.changes,
         )
-        self.desk.holder = self.guard.holder
-        self.desk.refuses = lambda peer: refuse_stranger(settings, self.desk.lets_in, peer)
-        self.desk.slow_log.choose(settings)
-        inner = Inner(host, self.rows, lambda: self.applier)
-        self.desk.watching = Watching(self.desk, self.versions, lambda: self.applier, inner)
-        path = names.joined(settings.folder, names.users_name(host.nid))
-        self.door = Door(host.store.databases.users, path)
-        host.store.databases.users.are_current.clear()
-        self.desk.permissions = Permissions(
-            self.desk,
-            self.door,
-            lambda: self.role.serving,
-            self.versions,
-            lambda: self.applier,
-            connection_commands.describe,
-        )
-        host.store.databases.once = Once(host.store, partial(inner.carry, ONCE))
-        host.store.channels.is_own = lambda: self.applier.ops is not None
-        herald = Herald(self.desk)
-        host.store.channels.tell, host.store.channels.deliver = herald.tell, herald.deliver
-        changes = host.store.changes
-        changes.tracking = Tracking(lambda: self.applier, changes.switched)
-        self.switching = Switching(host.store.channels, host.nid, settings.sentinel_name)
-        self.waits = self.rows.waits = Waits(loop, self.desk)
+        users.propose, users.catch_up = partial(self.propose, USERS_LEVEL), shard.reader.catch_up
+        channels.courier = Herald(front, shard.applier)
+        changes.tracking = Tracking(shard.applier, changes.switched)
+        self.switching = Switching(channels, host.nid, settings.sentinel_name)
+        self._is_removed = False
         self.status: dict[str, Any] = {}
         self.born = time.monotonic()
         self.stopped = Future(("stop",))
@@ -104,52 +87,81 @@ class Service(Shard):
         `secured` listens for those with TLS, where that is another port.
         """
         self._listener, self._secured = listener, secured
-        for name in self.rows.hidden():
+        for name in self.shard.rows.hidden():
             self.host.log_warn(
                 f"handler {name!r} is never called by clients: {name} concerns their connection; "
                 "give it another name"
             )
-        self.begin()
+        self.shard.begin()
 
     def take_settings(self) -> None:
         """They have changed, by CONFIG SET or by the program."""
-        self.desk.slow_log.choose(self.settings)
+        self.front.slow_log.choose(self.settings)
+        self.front.limit_clients(self.settings.clients_max)
         self.host.store.changes.choose_events(self.settings.notify_events)
-        self.memory.look()
+        self.shard.memory.look()
 
-    # Of Shard
+    # Of `shard.Owner`
 
     def currency_changed(self) -> None:
-        if self.is_current:
-            self.door.open(self.applier.members.cluster or self.cluster)
-            self.desk.permissions.review()
+        """The shard has caught up with the log, or has fallen behind."""
+        if self.shard.is_current:
+            self.door.open()
+            self.front.permissions.review()
+            self.front.resume()
         else:
-            self.door.save()
-            self.host.store.databases.users.are_current.clear()
+            self.door.close()
 
     def open(self) -> None:
-        if not self.is_current:
-            self.door.begin(self.cluster)
+        """The data are loaded for the first time, so clients may connect."""
+        self.door.begin()
         try:
-            self._ports = Ports(self.loop, self.desk, self.settings, self._listener, self._secured)
+            self._ports = Ports(self.loop, self.front, self.settings, self._listener, self._secured)
         except OSError as error:
-            self.fail(f"the client port cannot be served: {error.strerror}", 1)
+            self.shard.fail(f"the client port cannot be served: {error.strerror}", 1)
         except ConfigError as error:  # a file has changed since the node began to start
-            self.fail(str(error), 1)
+            self.shard.fail(str(error), 1)
         else:
-            self.started.set(True)
+            self.shard.started.set(True)
         self.refresh_status()
 
-    def take_role(self, role: str) -> None:
-        removal.take_role(self.desk, role, self.drain_to_removal)
-        self.switching.take_role(self.role)
+    def role_changed(self) -> None:
+        if (self.shard.role.role == REMOVED) != self._is_removed:
+            self._removal_changed()
+        self.switching.take_role(self.shard.role)
 
-    def pass_by(self) -> None:
+    def _removal_changed(self) -> None:
+        """The node has left the cluster, or is back. Once it is out, nothing is worth waiting for.
+
+        No write of this node takes effect after the entry that removes it. If that entry has not
+        arrived, the writes that were sent may have come before it.
+        """
+        shard, out = self.shard, "this node was removed from the cluster"
+        is_applied = shard.drain_to_removal()
+        self._is_removed = not self._is_removed
+        if not self._is_removed:
+            shard.gate.closed = refusal() if shard.is_stopping else None
+            return
+        error = ClusterDown(f"{out}; the command was not executed, ask another node")
+        sent: RaftException = Uncertain(f"{out}; the write may have happened before")
+        shard.gate.closed = error
+        shard.proposer.drop_session(error if is_applied else sent)
+        shard.refuse_unsent(error)
+        close_all(self.host, out)
+
+    def entries_skipped(self) -> None:
         close_all(self.host, "it goes on behind a snapshot, without the messages before that")
 
-    def write_ahead(self, words: list[Any]) -> None:
-        call = Call(words, SYSTEM_OFFSET, Future(words))
-        self.proposer.write_ahead(call, words, SYSTEM_OFFSET)
+    def resume(self) -> None:
+        self.front.resume()
+
+    def halt(self) -> None:
+        self.front.halt()
+
+    def is_attended(self) -> bool:
+        """Whether a client waits for the writes of others, listens to them, or caches keys."""
+        store = self.host.store
+        return bool(self.waits.waiters or store.channels.clients or store.changes.tracking.clients)
 
     def ended(self) -> None:
         if self._stop is not None:
@@ -160,42 +172,51 @@ class Service(Shard):
     @property
     def handling(self) -> bool:
         """Whether a handler runs now, so that commands of this thread come from it."""
-        return self.applier.applying or self.desk.alone or self.desk.reading
+        return self.shard.applier.applying or self.front.reader.alone or self.front.reader.reading
 
     def call(self, call: Call) -> None:
         """An in-process command."""
-        if self.is_ending:
+        if self.shard.is_ending():
             call.finish(refusal())
         else:
-            self.desk.take_call(call)
+            self.front.stats.commands += 1
+            self.front.calls.submit(call)
+
+    def propose(self, level: int, words: list[Any]) -> Future:
+        """Put an entry of the system's own into the log, once all nodes know its level."""
+        call = Call(words, SYSTEM_OFFSET, Future(words))
+        row = Row(words[0], fail, 1, UNLIMITED, {})
+        row.write, row.offset = True, SYSTEM_OFFSET
+        row.refusal = self.shard.gate.unavailable() or self.shard.versions.need(level, words[0])
+        self.front.calls.resume(call, row)
+        return call.future
 
     # Every second
 
     def refresh_status(self) -> None:
         """Keep the status that INFO shows no older than a second."""
-        if self.is_stopping:
+        if self.shard.is_stopping:
             return
-        if self.consensus is not None:
-            self.ask_status(self._status_came)
-        self.second_passed()
-        self.desk.second_passed()
+        if self.shard.consensus is not None:
+            self.shard.ask_status(self._status_came)
+        self.shard.second_passed()
+        self.front.second_passed(self.settings.idle_seconds_max)
         self.door.save()
         if self._ports is not None:
             self._ports.second_passed()
-        self.desk.watching.second_passed()
-        close_silent(self.desk.clients.values(), self.desk.clock, self.settings.idle_seconds_max)
+        self.front.watching.second_passed()
         self.loop.call_later(STATUS_SECONDS, self.refresh_status)
 
     def _status_came(self, status: dict[str, Any]) -> None:
         self.status = status
-        self.clocks.take_status(status)
-        self.switching.take_members(self.applier.members.members)
+        self.shard.clocks.take_status(status)
+        self.switching.take_members(self.shard.applier.members.members)
         self.switching.take_status(status.get("peers", []))
 
     def stop(self, seconds: float) -> None:
         """Stop in order, see `stopping`, within about `seconds`; `stopped` is set at the end."""
-        if not self.is_stopping:
-            self.is_stopping = True
+        if not self.shard.is_stopping:
+            self.shard.is_stopping = True
             self.door.save()
             self._stop = Stopping(self, self._ports)
             self._stop.begin(seconds)

@@ -57,12 +57,14 @@ class Stopping:
         service = self._service
         now = service.loop.time()
         self._until = now + seconds - LEAVE_SECONDS_MAX
-        self._seen = service.applier.index, now
+        self._seen = service.shard.applier.index, now
         if self._ports is not None:
             self._ports.stop_accepting()
-        service.restarts.cancel()
+        service.shard.restarts.cancel()
         service.waits.end_all(refusal())
-        service.desk.stop(refusal())
+        service.shard.gate.closed = service.shard.gate.closed or refusal()
+        service.front.calls.retry()
+        service.front.resume()
         self._finish()
 
     # Finish
@@ -71,9 +73,9 @@ class Stopping:
         service = self._service
         if self._is_over:  # consensus has ended
             return
-        if not (service.role.serving or service.proposer.is_awaited_sent):
+        if not (service.shard.role.serving or service.shard.proposer.is_awaited_sent):
             self._refuse_rest()  # nobody is there to send it to
-        may_wait = service.can_answer and service.loop.time() < self._until
+        may_wait = service.shard.can_answer and service.loop.time() < self._until
         if may_wait and not self._is_finished():
             service.loop.call_later(LOOK_SECONDS, self._finish)
         else:
@@ -82,12 +84,12 @@ class Stopping:
     def _is_finished(self) -> bool:
         """Whether everybody has an answer, and nobody elsewhere needs this node for one."""
         service = self._service
-        now, index = service.loop.time(), service.applier.index
+        now, index = service.loop.time(), service.shard.applier.index
         if index != self._seen[0]:
             self._seen = index, now
         if service.all_stop and now - self._seen[1] < QUIET_SECONDS:
             return False
-        return service.requests.idle and service.desk.is_answered()
+        return service.shard.requests.idle and service.front.is_answered()
 
     def _refuse_rest(self) -> None:
         """Answer what was never sent; nothing that was sent may lie before it.
@@ -97,33 +99,35 @@ class Stopping:
         service, refused = self._service, refusal()
         is_awaited = True
         while is_awaited:
-            service.proposer.refuse_unsent(refused)
-            service.gate.refuse_all(refused)
-            service.desk.go_on(refused)
-            service.settle()
+            service.shard.refuse_unsent(refused)
+            service.shard.settle()
             is_awaited = (
-                service.proposer.is_awaited or not service.gate.idle or bool(service.desk.postponed)
+                service.shard.proposer.is_awaited
+                or not service.shard.read_queue.idle
+                or bool(service.front.reader.postponed)
             )
 
     # Leave
 
     def _leave(self) -> None:
-        service, consensus = self._service, self._service.consensus
-        service.expiry.lead(False)
-        service.desk.part()
+        service, consensus = self._service, self._service.shard.consensus
+        service.shard.expiry.lead(False)
+        service.front.is_parting = True
         self._silent_at = service.loop.time() + SILENT_SECONDS
         if consensus is None:
             self.over()
             return
         left = Future(("leave",))
         left.add_done_callback(lambda _: self._left())
-        consensus.request(service.requests.add(left), Request("leave", (not service.all_stop,)))
+        consensus.request(
+            service.shard.requests.add(left), Request("leave", (not service.all_stop,))
+        )
         service.loop.call_later(LEAVE_SECONDS_MAX, left.set, None)
 
     def _left(self) -> None:
         """Consensus is alone with its log, or takes too long; it may have ended, too."""
         if not self._is_over:
-            self._service.take_rest()
+            self._service.shard.take_rest()
             self._wrap_up()
 
     def _wrap_up(self) -> None:
@@ -132,14 +136,14 @@ class Stopping:
         Everybody has an answer, the data are those of the last entry that is certain, no other one
         comes, and consensus still takes snapshots.
         """
-        self._service.write_last(self._end)
+        self._service.shard.write_last(self._end)
 
     # End
 
     def _end(self) -> None:
         service = self._service
-        if service.consensus is not None:
-            service.consensus.shutdown()
+        if service.shard.consensus is not None:
+            service.shard.consensus.shutdown()
             service.loop.call_later(END_SECONDS_MAX, self.over)
 
     def over(self) -> None:
@@ -148,13 +152,13 @@ class Stopping:
             return
         self._is_over = True
         service = self._service
-        service.drop_consensus()
+        service.shard.drop_consensus()
         self._refuse_rest()
-        service.guard.stop()
-        before = service.role
-        service.role = RoleFact(NO_ROLE.role, before.term, "", "", False)
+        service.shard.guard.stop()
+        before = service.shard.role
+        service.shard.role = RoleFact(NO_ROLE.role, before.term, "", "", False)
         if before.role == "leader":
-            service.callbacks.tell("on_leader_lost")
+            service.shard.callbacks.tell("on_leader_lost")
         # What stood behind the last answers is to be read, too.
         self._silent_at = max(self._silent_at, service.loop.time() + LOOK_SECONDS)
         self._close()
@@ -164,12 +168,12 @@ class Stopping:
         service = self._service
         now = service.loop.time()
         if now >= self._silent_at:
-            service.desk.close_clients()
-        if service.desk.clients and now < self._silent_at + UNREAD_SECONDS_MAX:
+            service.front.close_clients()
+        if service.front.clients and now < self._silent_at + UNREAD_SECONDS_MAX:
             service.loop.call_later(LOOK_SECONDS, self._close)
             return
         if self._ports is not None:
             self._ports.close()
-        if not service.started.done():
-            service.started.set(RaftException("the node was stopped while it started"))
+        if not service.shard.started.done():
+            service.shard.started.set(RaftException("the node was stopped while it started"))
         service.stopped.set(True)

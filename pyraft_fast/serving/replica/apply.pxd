@@ -13,7 +13,7 @@ cdef class Applier:
     cdef public object _rows
     cdef public Stopwatch _stopwatch
     cdef public Proposer _proposer
-    cdef public object _gate
+    cdef public object _read_queue
     cdef public list _dirty
     cdef public object _membership_changed
     cdef public object _track
@@ -29,6 +29,7 @@ cdef class Applier:
     cdef public long long position
     cdef public bint applying
     cdef public list ops
+    cdef tuple _authors
     cdef public bytes membership
     cdef public object members
     cdef public long long commands

@@ -26,13 +26,14 @@ from pyraft_fast.serving.replica.batches import Ops
 from pyraft_fast.serving.replica.members import NOBODY, read_members
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import Proposer
-from pyraft_fast.serving.replica.reads import ReadGate
+from pyraft_fast.serving.replica.reads import ReadQueue
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.serving.replica.rows import Rows
 from pyraft_fast.serving.replica.sessions import FRESH, GAP, Sessions
 from pyraft_fast.serving.replica.timing import Stopwatch, Tally
 from pyraft_fast.serving.upgrades.standstill import UNSTATED, Unable, check_known
 from pyraft_fast.storage.snapshot import Item, Meta, items_in_steps, read_meta
+from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.data.agreement import Meaning, read_agreement
 from pyraft_fast.worker.data.codes import DATABASE, PLAIN, SCRIPT, thaw_in_steps
 from pyraft_fast.worker.data.dice import Dice
@@ -60,7 +61,7 @@ class Applier:
         host: Host,
         rows: Rows,
         proposer: Proposer,
-        gate: ReadGate,
+        read_queue: ReadQueue,
         dirty: list[Origin],
         membership_changed: Callable[[], None],
         track: Track | None = None,
@@ -71,7 +72,7 @@ class Applier:
         self._rows = rows
         self._stopwatch: Stopwatch = rows.stopwatch
         self._proposer = proposer
-        self._gate = gate
+        self._read_queue = read_queue
         self._dirty = dirty
         self._membership_changed = membership_changed
         self._track = Track(OFF, host.store) if track is None else track
@@ -87,6 +88,7 @@ class Applier:
         self.position = 0  # of a command in its entry
         self.applying = False  # handlers run
         self.ops: Ops | None = None  # who waits here for the entry that is applied
+        self._authors: tuple[Ops, list[Origin]] = [], []
         self.membership = b""
         self.members = NOBODY
         self.commands = 0  # applied since the last snapshot
@@ -109,7 +111,7 @@ class Applier:
         """
         began = now = time.monotonic()
         if began >= self._runs_until:
-            waited_for = self._dirty or not (self._proposer.idle and self._gate.idle)
+            waited_for = self._dirty or not (self._proposer.idle and self._read_queue.idle)
             if not waited_for and self._track.every != 1:
                 os.sched_yield()
                 now = time.monotonic()
@@ -190,11 +192,11 @@ class Applier:
             self._noting = False
             self._track.end(self.index)
         self._track.index = self.index
-        gate = self._gate
-        if head.time_ms > gate.clock_ms:
-            gate.clock_ms = head.time_ms
-        if gate.behind:
-            gate.applied(self.index)
+        read_queue = self._read_queue
+        if head.time_ms > read_queue.clock_ms:
+            read_queue.clock_ms = head.time_ms
+        if read_queue.behind:
+            read_queue.applied(self.index)
 
     def _execute(self, source: Commands | None, ops: Ops | None, known: dict[str, Any]) -> None:
         """Execute what an entry holds, piece by piece, and answer who waits here for it.
@@ -257,8 +259,7 @@ class Applier:
             origin.take(value, row)
             answered += 1
             if not origin.dirty:
-                origin.dirty = True
-                self._dirty.append(origin)
+                origin.wake(self._dirty)
         if position != total:
             check(False, "an op for each command", done + position, done + total)
         return answered
@@ -304,13 +305,50 @@ class Applier:
             stopwatch.end(tally, began, now, words, origin)
         return value
 
+    def carry(self, node: Any, words: Any) -> Any:
+        """Run the write that RAFT.ONCE carries. A program's commands know only database 0."""
+        store = node.store
+        offset = -store.number
+        if offset and str(words[0]).lower() in self._host.store.agreement.commands:
+            offset = 0
+        if store.notes.on:  # the write has notes of its own
+            store.notes.end(ONCE, store.data, store.deadlines)
+        return self.run_inner(offset, words)
+
+    def run_inner(self, offset: int, words: Any) -> Any:
+        """Run a write that another one carries, as if it stood in the log. Errors are returned."""
+        known: dict[str, Any] = self._rows.noted if self._noting else self._rows.logged
+        try:
+            row = self._row_of(known, offset, words)
+        except RaftException as error:  # only this node lacks the handler, so it must not go on
+            self._host.fail(str(error), 1)
+            return error
+        try:
+            return row.function(self._host, words)
+        except RaftException as error:
+            return error
+        except MemoryError:
+            raise  # it ends the node, as elsewhere
+        except BaseException as error:  # SystemExit too
+            return row.failure(error)
+
+    def author(self) -> Any:
+        """The client at this node, if any, that sent the command which is being applied."""
+        if not (self.applying and self.ops):
+            return None
+        if self._authors[0] is not self.ops:
+            self._authors = self.ops, [op for op in self.ops if isinstance(op, Origin)]
+        place, authors = self.position & (RIDING - 1), self._authors[1]
+        author = authors[place] if place < len(authors) else None
+        return getattr(author, "connection", author)  # of a transaction
+
     def _other(self, head: Header, record: Any) -> None:
         """A record of the ring that holds no commands."""
         kind = head.kind
         if kind == _entry.KIND_READ:
-            self._gate.came_back(head.batch, head.index, head.time_ms, self.index)
+            self._read_queue.came_back(head.batch, head.index, head.time_ms, self.index)
         elif kind == _entry.KIND_READ_FAILED:
-            self._gate.failed(head.batch)
+            self._read_queue.failed(head.batch)
         elif kind == _entry.KIND_NOOP:
             if head.index > self.index:
                 self._advance(head)
@@ -436,8 +474,8 @@ class Applier:
         self._take_membership(meta.membership)
         start = self._proposer.start
         self._proposer.covered(self.sessions.last(self.incarnation, start) if start else 0)
-        self._gate.clock_ms = max(self._gate.clock_ms, meta.time_ms)
-        self._gate.applied(meta.index)
+        self._read_queue.clock_ms = max(self._read_queue.clock_ms, meta.time_ms)
+        self._read_queue.applied(meta.index)
         self._membership_changed()
 
     def behind(self, snapshot_index: int) -> tuple[int, int, int]:

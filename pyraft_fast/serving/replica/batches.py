@@ -17,7 +17,7 @@ from typing import Any, NamedTuple, TypeAlias
 from pyraft_fast._entry import Batch
 from pyraft_fast.errors import RaftException, TryAgain
 from pyraft_fast.serving.replica.origin import Origin
-from pyraft_fast.serving.replica.row import UNLIMITED, Row
+from pyraft_fast.serving.replica.row import Row
 
 
 class Ride(NamedTuple):
@@ -65,17 +65,6 @@ class SentBatch:
         return self._parts[0] if len(self._parts) == 1 else b"".join(self._parts)
 
 
-def refusal(row: Row, error: RaftException) -> Row:
-    """A row in the place of `row` that answers with `error`."""
-
-    def function(node: object, words: list[Any]) -> None:
-        raise error
-
-    refusing = Row(row.name, function, 1, UNLIMITED, row.failures)
-    refusing.read = True
-    return refusing
-
-
 def refuse(ops: Ops, error: RaftException, dirty: list[Origin]) -> None:
     """Answer everybody in a batch with `error`; a riding read is told to try again."""
     retry = TryAgain("the read was behind a write without an answer; it was not executed")
@@ -86,6 +75,4 @@ def refuse(ops: Ops, error: RaftException, dirty: list[Origin]) -> None:
         else:
             origin = op
             origin.refuse(error)
-        if not origin.dirty:
-            origin.dirty = True
-            dirty.append(origin)
+        origin.wake(dirty)

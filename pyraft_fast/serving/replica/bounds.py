@@ -15,6 +15,7 @@ class Bounds:
         self.batch_commands_max = limits.BATCH_COMMANDS_SOFT
         self.batch_reads_max = limits.BATCH_READS_MAX
         self.due_bytes_max = limits.DUE_BYTES_MAX
+        self.input_bytes_max = limits.INPUT_BYTES_MAX
         self.output_bytes_max = limits.OUTPUT_BYTES_MAX
         self.output_bytes_pause = limits.OUTPUT_BYTES_PAUSE
         self.pipeline_commands_max = limits.PIPELINE_COMMANDS_MAX

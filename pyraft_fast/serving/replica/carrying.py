@@ -1,7 +1,6 @@
-"""RAFT.ONCE as a node's clients call it: looks at the write that it carries before the log does.
+"""RAFT.ONCE as clients call it: the write that it carries decides how it is treated.
 
-So that write is refused as it would be by itself, and the nodes agree on the program's commands in
-front of it. One that may wait lets the caller of RAFT.ONCE wait.
+The gate admits that write as if it came alone. If the write may wait, so does RAFT.ONCE.
 """
 
 from __future__ import annotations
@@ -9,13 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from pyraft_fast.errors import RaftException
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.worker.commands.once import CARRIED, NAME, again, not_carried
 from pyraft_fast.worker.records import OURS
-from pyraft_fast.worker.table import unknown_command
 from pyraft_fast.worker.waiting import Wait
-from pyraft_fast.worker.words import Words, arity_error, integer, positive
+from pyraft_fast.worker.words import Words, integer, positive
 
 
 class Known(Protocol):
@@ -31,33 +28,23 @@ def carrying(rows: Known, whole: Row) -> Row:
     """What clients find in place of `whole`, the row of RAFT.ONCE that goes into the log."""
     offset = whole.offset
 
-    def inside(words: Words) -> Row:
-        """The row of the write. Raises RaftException where it would be refused by itself."""
-        row = rows.find_at(offset, words[CARRIED])
-        if row is None:
-            name = words[CARRIED].lower()  # about connections, or unknown
-            raise not_carried(name) if name in OURS else unknown_command(words[CARRIED:])
-        if row.refuses:
-            row.function(None, words)
-        if not row.whole.write or row.name == NAME:
-            raise not_carried(row.name)
-        if not row.least <= len(words) - CARRIED <= row.most:
-            raise arity_error(row.name)
-        return row
+    def carried(words: Words) -> tuple[Row | None, Words]:
+        row, name = rows.find_at(offset, words[CARRIED]), str(words[CARRIED]).lower()
+        if row is None and name not in OURS:  # ours would be a connection command
+            return None, words[CARRIED:]
+        if row is None or name == NAME or not (row.whole.write or row.refusal is not None):
+            raise not_carried(name)
+        return row.whole, words[CARRIED:]
 
-    def is_special(words: Words) -> bool:
-        """Whether it is not to go straight into the log: it may wait, or is refused."""
-        if len(words) <= CARRIED:
-            return True
-        try:
-            return _may_wait(inside(words), words)
-        except RaftException:
-            return True
+    def inside(words: Words) -> Row:
+        return rows.find_at(offset, words[CARRIED]) or _like(whole, whole.function)
+
+    def may_wait(words: Words) -> bool:
+        row = inside(words)
+        return row.chosen_by(words[CARRIED:]) is not row.whole
 
     def begin(node: Any, words: Words) -> Any:
-        if _may_wait(inside(words), words):
-            return rows.waits.begin(waiting, words, offset)
-        return rows.waits.run(whole, words, offset)  # of this process
+        return rows.waits.begin(waiting, words, offset)
 
     def look(node: Any, words: Words) -> Any:
         """What it answers without the log while there is nothing for its caller."""
@@ -69,25 +56,15 @@ def carrying(rows: Known, whole: Row) -> Row:
         return again(answer, words, node.store.now_ms) if isinstance(answer, Wait) else answer
 
     def weigh(node: Any, words: Words) -> int:
-        row = rows.find_at(offset, words[CARRIED])  # it was looked at a moment ago
-        if row is None or row.whole.weigh is None:
-            return 0
-        return row.whole.weigh(node, words[CARRIED:])
+        weigher = inside(words).whole.weigh
+        return 0 if weigher is None else weigher(node, words[CARRIED:])
 
-    def grows(node: Any, words: Words) -> bool:
-        known = inside(words).whole.grows
-        return known is not None and known(node, words[CARRIED:])
-
-    whole.weigh, whole.weigh_least, whole.grows = weigh, CARRIED + 1, grows
+    whole.weigh, whole.weigh_least, whole.carried = weigh, CARRIED + 1, carried
     waiting = _like(whole, whole.function)
     waiting.write, waiting.idle = True, look
     row = _like(whole, begin)
-    row.whole, row.waits_if = whole, is_special
+    row.whole, row.waits_if = whole, may_wait
     return row
-
-
-def _may_wait(row: Row, words: Words) -> bool:
-    return row.whole is not row and (row.waits_if is None or row.waits_if(words[CARRIED:]))
 
 
 def _like(row: Row, function: Callable[..., Any]) -> Row:

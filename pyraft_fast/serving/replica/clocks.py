@@ -15,9 +15,10 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Protocol
 
 from pyraft_fast.serving.host import Host
+from pyraft_fast.serving.upgrades.versions import Versions
 
 TOGETHER_MS: Final = 1000  # by which clocks may differ and still agree
 MOVED_MS: Final = 250  # a shift that is further off is corrected
@@ -41,23 +42,23 @@ def majority_shift(shifts: Mapping[str, int], voters: int) -> int | None:
     return best[size // 2]
 
 
-class Means(NamedTuple):
-    """What the clocks do to their node."""
+class ClockOwner(Protocol):
+    """The shard, as its clocks see it."""
 
-    ask: Callable[[Callable[[dict[str, Any]], None]], None]  # consensus for its status
-    set_clock: Callable[[bool, int], None]  # consensus' own: by the wall clock, advanced by ms
-    shift: Callable[[int], None]  # propose this one
-    others: Callable[[], Mapping[str, int]]  # the shifts of other voters that were heard of lately
-    settled: Callable[[], None]  # clients may be served
+    versions: Versions
+
+    def ask_status(self, tell: Callable[[dict[str, Any]], None]) -> None: ...
+    def set_clock(self, follows_wall: bool, advance_ms: int) -> None: ...
+    def update_serving(self) -> None: ...
 
 
 class Clocks:
     """Loop thread only."""
 
-    def __init__(self, host: Host, loop: asyncio.AbstractEventLoop, means: Means) -> None:
+    def __init__(self, host: Host, loop: asyncio.AbstractEventLoop, owner: ClockOwner) -> None:
         self._host = host
         self._loop = loop
-        self._means = means
+        self._owner = owner
         self.is_settled = False
         self.shift_ms: int | None = None  # of this machine, as consensus last said
         self.voters = 1
@@ -83,18 +84,18 @@ class Clocks:
             self._settle(0)
         elif began or not self.is_settled:
             self._since = self._loop.time()
-            self._means.ask(self.take_status)
+            self._owner.ask_status(self.take_status)
 
     def agreed(self) -> None:
         """Another agreement is in force: the level says which clock the leader goes by."""
         if self.is_settled:
-            self._means.set_clock(self._host.store.level == 1, 0)
+            self._owner.set_clock(self._host.store.level == 1, 0)
 
     def _settle(self, advance_ms: int) -> None:
-        self._means.set_clock(self._host.store.level == 1, advance_ms)
+        self._owner.set_clock(self._host.store.level == 1, advance_ms)
         if not self.is_settled:
             self.is_settled = True
-            self._means.settled()
+            self._owner.update_serving()
 
     def take_status(self, status: dict[str, Any]) -> None:
         """What consensus says of its clock; about every second."""
@@ -123,10 +124,10 @@ class Clocks:
         elif said is not None or self._loop.time() - self._since > WAIT_SECONDS:
             self._settle(0)
         else:
-            self._loop.call_later(0.05, self._means.ask, self.take_status)
+            self._loop.call_later(0.05, self._owner.ask_status, self.take_status)
             return
         if abs(ahead) > MOVED_MS and said is not None:
-            self._means.shift(said)
+            self._owner.versions.propose_shift(said)
 
     def _others(self) -> Mapping[str, int]:
         """Of other voters. Who has not heard of the log's time yet counts until it is known here.
@@ -134,7 +135,7 @@ class Clocks:
         Example: a cluster is founded. Node 1 leads and sets the log's clock, and nodes 2 and 3 have
         just said that their wall clocks are 57 years ahead of it.
         """
-        others = self._means.others()
+        others = self._owner.versions.shifts()
         if not self._is_sure:
             return others
         latest = self._host.store.shift_ms + UNTOLD_MS

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from itertools import accumulate
-from typing import Any, Final
+from typing import Final
 
 from pyraft_fast._memory import Dice, Uses
 from pyraft_fast.errors import CommandError, RaftException
@@ -31,18 +31,9 @@ class Removal(Origin):
         super().__init__()
         self._done = done
 
-    def answer(self, value: Any) -> None:
-        """Of Origin. Whatever it is: what is left to be removed follows from the memory."""
-        self.waiting -= 1
-
-    def settle(self) -> None:
-        """Of Origin."""
-        self.dirty = False
+    def proceed(self) -> None:
         if not self.waiting:
             self._done()
-
-    def lapse(self, error: RaftException) -> None:
-        """Of Origin: the node stops."""
 
 
 class Evicting:

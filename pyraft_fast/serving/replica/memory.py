@@ -14,14 +14,14 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from pyraft_fast._memory import Uses, free_bytes
 from pyraft_fast.limits import MIB
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.replica.evicting import Evicting
 from pyraft_fast.serving.replica.fill import Fill
+from pyraft_fast.serving.upgrades.versions import Versions
 from pyraft_fast.settings import NO_EVICTION, Settings
 from pyraft_fast.worker.commands.eviction import Policy
 from pyraft_fast.worker.notifications.changes import TICKS_PER_SECOND
@@ -53,15 +53,6 @@ def used_bytes() -> int:
     return max(0, held_bytes() - free_bytes())
 
 
-class Means(NamedTuple):
-    """What the memory does to its node, and knows of others."""
-
-    refuse: Callable[[bool], None]  # commands that may need more memory, or no longer
-    tell: Callable[[], None]  # the other nodes what `fill` is
-    fills: Callable[[], dict[str, tuple[Fill, float]]]  # of the others, lately, and when they spoke
-    leader: Callable[[], str]
-
-
 class Memory:
     """Loop thread only."""
 
@@ -71,13 +62,14 @@ class Memory:
         loop: asyncio.AbstractEventLoop,
         settings: Settings,
         evicting: Evicting,
-        means: Means,
+        versions: Versions,
     ) -> None:
         self._host = host
         self._loop = loop
         self._settings = settings
         self._evicting = evicting
-        self._means = means
+        self._versions = versions
+        self._leader = ""
         self._timer: asyncio.TimerHandle | None = None
         self._look_at = 0.0  # loop time of that
         self._leads = False
@@ -90,8 +82,9 @@ class Memory:
         self.used_bytes = 0  # when it was looked at last
         self.fill = Fill()
 
-    def lead(self, leads: bool) -> None:
-        """This node leads now, or no longer."""
+    def lead(self, leads: bool, leader: str) -> None:
+        """Note whether this node leads, and which one does."""
+        self._leader = leader
         if leads != self._leads:
             self._leads = leads
             self.look()
@@ -141,10 +134,10 @@ class Memory:
         was_full = self.fill.is_full
         self.fill = Fill(is_full, round(1000 * share) if evicts else 0)
         if is_full != was_full:
-            self._means.tell()
-        others = {} if self._leads else self._means.fills()
-        leader, _ = others.get(self._means.leader(), (Fill(), 0.0))
-        self._means.refuse(is_full or leader.is_full)
+            self._versions.tell()
+        others = {} if self._leads else self._versions.fills()
+        leader, _ = others.get(self._leader, (Fill(), 0.0))
+        self._host.store.databases.gate.is_full = is_full or leader.is_full
         if is_full:
             self._say(share)
 
@@ -208,7 +201,7 @@ class Memory:
 
     def _ahead(self, share: float) -> float:
         """How much fuller another node is; one that is much fuller has to look after itself."""
-        fills = self._means.fills()
+        fills = self._versions.fills()
         for nid, (fill, at) in fills.items():
             if self._heard.get(nid, (0.0, 0.0))[1] != at:
                 self._heard[nid] = fill.permille / 1000 - share, at

@@ -1,17 +1,25 @@
 from pyraft_fast._hub cimport Receiver
+from pyraft_fast.serving.replica.row cimport Row
 
 
 cdef class Origin(Receiver):
-    cdef public Py_ssize_t waiting
-    cdef public object reads
-    cdef public Py_ssize_t idle_writes
+    cdef readonly Py_ssize_t waiting
+    cdef readonly object reads
+    cdef readonly Py_ssize_t idle_writes
+    cdef readonly long long batch_serial
+    cdef readonly Py_ssize_t rides
+    cdef readonly bint dirty
     cdef public double counts_from
-    cdef public long long batch_serial
-    cdef public Py_ssize_t rides
     cdef public object level
     cdef public bytearray out
-    cdef public bint dirty
     cdef public bint writing_paused
 
-    cdef take(self, value, source)
+    cdef wrote(self, long long serial, Py_ssize_t count)
+    cdef rode(self)
+    cpdef queue_read(self, group, Row row, words)
     cpdef bint may_read(self) except -1
+    cdef pop_read(self, Row row)
+    cdef take(self, value, source)
+    cpdef wake(self, list dirty)
+    cpdef deliver(self, value, source)
+    cpdef proceed(self)

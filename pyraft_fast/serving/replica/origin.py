@@ -1,55 +1,108 @@
-"""Whoever sends commands and gets their answers in order: a client, a call, a transaction."""
+"""The order of one sender's commands, from their admission to their answers.
+
+Batches and reads report to the origin through its methods. Nothing else changes its fields.
+Example: a client sends `SET a 1`, `GET a` and, a turn later, `GET b`. The SET is in a batch
+(`wrote`) and the first GET rides with it (`rode`). The second is queued (`queue_read`), and may run
+only when both are answered (`may_read`).
+"""
 
 from __future__ import annotations
 
 from collections import deque
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from pyraft_fast._hub import Receiver
 from pyraft_fast.errors import RaftException
+from pyraft_fast.serving.replica.row import Row
 
 EVER: Final = float("-inf")
+Reads: TypeAlias = "deque[tuple[Any, Row, Any]]"  # (group, row, words)
 
 
 class Origin(Receiver):
-    """What batches and reads know of whoever sends commands. Only a connection receives bytes."""
+    """A connection, an in-process call or a transaction. Only a connection receives bytes."""
 
     def __init__(self) -> None:
         self.waiting = 0  # commands without an answer
-        self.reads: deque[tuple[Any, Any, Any]] = deque()  # (group, row, words), among them
+        self.reads: Reads = deque()  # the newest of them, which wait for a round
         self.idle_writes = 0  # among `reads`
-        self.counts_from = EVER  # before this, loop time, it waited for its own client
         self.batch_serial = -1  # of the batch that has its newest write
-        self.rides = 0  # reads in that batch
+        self.rides = 0  # its reads in that batch
+        self.dirty = False  # it is due to be settled
+        self.counts_from = EVER  # until this loop time it waited for its client, not the cluster
         self.level: Any = None  # at which it reads
         self.out = bytearray()
-        self.dirty = False  # it is to be settled
         self.writing_paused = False  # its client must read before more is produced
 
-    def take(self, value: Any, source: Any) -> None:
-        """The answer to the oldest unanswered command; `source` is the row that made it."""
-        self.answer(value)
+    def expect(self, count: int) -> None:
+        """So many more answers will come."""
+        self.waiting += count
+
+    def wrote(self, serial: int, count: int) -> None:
+        """So many writes went into the batch with this serial number."""
+        if self.batch_serial != serial:
+            self.batch_serial = serial
+            self.rides = 0
+        self.waiting += count
+
+    def rode(self) -> None:
+        """A read went into the same batch."""
+        self.rides += 1
+        self.waiting += 1
+
+    def queue_read(self, group: Any, row: Row, words: Any) -> None:
+        """A read, or a write that is likely to change nothing, waits for the round of `group`."""
+        self.reads.append((group, row, words))
+        self.idle_writes += row.write
+        self.waiting += 1
 
     def may_read(self) -> bool:
-        """Whether every command before the waiting reads is answered."""
+        """Whether every command before the queued reads is answered."""
         return self.waiting == len(self.reads)
 
-    def answer(self, value: Any) -> None:
-        """The same, for who does not ask where it comes from."""
-        raise NotImplementedError
+    def pop_read(self, row: Row) -> None:
+        """The oldest queued read runs now, and `take` follows."""
+        self.reads.popleft()
+        self.idle_writes -= row.write
+
+    def withdraw_reads(self) -> Reads:
+        """Remove and return the queued reads, as if they had not been sent yet."""
+        reads, self.reads = self.reads, deque()
+        self.waiting -= len(reads)
+        self.idle_writes = 0
+        return reads
+
+    def take(self, value: Any, source: Any) -> None:
+        """Answer the oldest unanswered command; `source` is the row that made the answer."""
+        self.waiting -= 1
+        self.deliver(value, source)
 
     def refuse(self, error: RaftException) -> None:
-        """The oldest unanswered command gets no answer of its own."""
-        self.answer(error)
+        """Answer the oldest unanswered command with an error that is not its handler's."""
+        self.take(error, None)
+
+    def wake(self, dirty: list[Origin]) -> None:
+        """Have `settle` called at the end of this turn."""
+        if not self.dirty:
+            self.dirty = True
+            dirty.append(self)
 
     def settle(self) -> None:
-        """Pass on what was answered, and go on."""
-        raise NotImplementedError
+        """Pass the answers on, and go on with further commands."""
+        self.dirty = False
+        self.proceed()
+
+    # For subclasses
+
+    def deliver(self, value: Any, source: Any) -> None:
+        """Keep an answer. Handlers may be running."""
+
+    def proceed(self) -> None:
+        """Do the work of `settle`."""
 
     def lapse(self, error: RaftException) -> None:
-        """Nothing that was answered may leave any more."""
-        raise NotImplementedError
+        """Drop the answers: they must not leave this node."""
 
     def crowded(self) -> bool:
-        """Pass on what is there; whether no more may be produced for now."""
+        """Pass the answers on; returns whether no more may be produced for now."""
         return False

@@ -13,7 +13,7 @@ cdef Bounds bounds
 cdef class Proposer:
     cdef public object _loop
     cdef public object _sink
-    cdef public list _dirty
+    cdef public list dirty
     cdef public object _resume
     cdef public object _arm
     cdef public Py_ssize_t batches_max
@@ -41,6 +41,7 @@ cdef class Proposer:
 
     @cython.locals(nbytes=Py_ssize_t)
     cpdef write(self, Origin origin, words, offset)
+    cdef _enter(self, Origin origin, OpenBatch batch, Py_ssize_t writes)
     cdef _close_full(self, OpenBatch batch, Py_ssize_t nbytes)
     cpdef Py_ssize_t seats(self, Origin origin) except? -1
     cpdef bint may_ride(self, Origin origin) except -1

@@ -26,7 +26,7 @@ from pyraft_fast.limits import (
     PENDING_BATCHES_MAX,
     PENDING_BYTES_MAX,
 )
-from pyraft_fast.serving.replica.batches import OpenBatch, Ops, Ride, SentBatch, refusal, refuse
+from pyraft_fast.serving.replica.batches import OpenBatch, Ops, Ride, SentBatch, refuse
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.rounds import ReadGroup
@@ -81,7 +81,7 @@ class Proposer:
     ) -> None:
         self._loop = loop
         self._sink: Any = None  # ProposalSink; None without consensus
-        self._dirty = dirty
+        self.dirty = dirty
         self._resume = resume  # called when `full` has become false again
         self._arm = arm  # called when somebody begins to wait: `sweep` is wanted then
         self.batches_max = PENDING_BATCHES_MAX  # sent and not applied
@@ -114,17 +114,24 @@ class Proposer:
             self.take_waiting(origin)
         batch = self.open
         nbytes = add_command(batch.commands, words, offset)
+        self._enter(origin, batch, 1)
+        batch.ops.append(origin)
+        self._close_full(batch, nbytes)
+
+    def follow(self, origin: Origin) -> None:
+        """Let the next read of `origin` ride, so that it sees every write proposed here so far."""
+        if not origin.reads:
+            self._enter(origin, self.open, 0)
+
+    def _enter(self, origin: Origin, batch: OpenBatch, writes: int) -> None:
+        """Join the open batch, and bring along the reads that `origin` sent earlier."""
         if not batch.ops:
             self._first(batch)
-        if origin.batch_serial != self.serial:
-            origin.rides = 0
+        origin.wrote(self.serial, writes)
         if origin.reads:
-            origin.rides += len(origin.reads)
-            self._take_reads(origin, batch)
-        batch.ops.append(origin)
-        origin.batch_serial = self.serial
-        origin.waiting += 1
-        self._close_full(batch, nbytes)
+            for group, row, words in origin.withdraw_reads():
+                self._counts_from(batch, origin, group)
+                self.ride(origin, row, words)
 
     def _close_full(self, batch: OpenBatch, nbytes: int) -> None:
         if nbytes >= bounds.batch_bytes_soft or len(batch.commands) >= bounds.batch_commands_max:
@@ -146,8 +153,7 @@ class Proposer:
     def ride(self, origin: Origin, row: Row, words: list[Any]) -> None:
         """Let a read ride in the open batch, behind the write of its origin there."""
         self.open.ops.append(Ride(origin, row, words))
-        origin.rides += 1
-        origin.waiting += 1
+        origin.rode()
 
     def write_together(self, origin: Origin, commands: Sequence[tuple[Row, list[str]]]) -> None:
         """Put commands of `origin`, and the reads between them, into one batch, side by side.
@@ -168,15 +174,15 @@ class Proposer:
         batch.ops.extend(
             origin if row.write else Ride(origin, row, words) for row, words in commands
         )
-        origin.waiting += len(commands)
+        origin.expect(len(commands))
         self._close_full(batch, batch.commands.nbytes)
 
-    def write_ahead(self, origin: Origin, words: Sequence[Any], offset: int) -> None:
-        """Put a write in front of all that has not left yet."""
-        batch = OpenBatch(self._loop.time())
+    def write_ahead(self, words: Sequence[Any], offset: int) -> None:
+        """Put a write in front of all that have not left yet. Its answer is dropped."""
+        batch, origin = OpenBatch(self._loop.time()), Origin()
         batch.commands.add(words, offset)
         batch.ops.append(origin)
-        origin.waiting += 1
+        origin.expect(1)
         self._unsent.appendleft(batch)
         self._unsent_bytes += batch.commands.nbytes
         self._arm()
@@ -193,9 +199,7 @@ class Proposer:
 
         They were waiting to be answered without the log, and now that may not be.
         """
-        reads, origin.reads = origin.reads, deque()
-        origin.waiting -= len(reads)
-        origin.idle_writes = 0
+        reads = origin.withdraw_reads()
         while reads:
             group, row, words = reads[0]
             if row.write:
@@ -208,27 +212,14 @@ class Proposer:
                     reads.popleft()
                     continue
                 except CommandError as error:
-                    row = refusal(row, error)
+                    row = row.failing(error)
             reads.popleft()
             if self.may_ride(origin):
                 self.ride(origin, row, words)
             else:
-                origin.reads.append((group, row, words))
-                origin.waiting += 1
-        origin.reads += reads
-        origin.waiting += len(reads)
-        origin.idle_writes = sum(row.write for _, row, _ in reads)
-
-    def client_read(self, origin: Origin) -> None:
-        """What waits of `origin` has waited for its client until now, and not for the cluster."""
-        origin.counts_from = self._loop.time()
-
-    def _take_reads(self, origin: Origin, batch: OpenBatch) -> None:
-        """Move unexecuted reads in front of the write that arrived behind them."""
-        for group, row, words in origin.reads:
-            self._counts_from(batch, origin, group)
-            batch.ops.append(Ride(origin, row, words))
-        origin.reads.clear()
+                origin.queue_read(group, row, words)
+        for group, row, words in reads:
+            origin.queue_read(group, row, words)
 
     def _counts_from(self, batch: OpenBatch, origin: Origin, group: ReadGroup) -> None:
         """What waits in `batch` now waited in `group` before, and is answered in time all the same.
@@ -276,6 +267,7 @@ class Proposer:
         count = len(batch.commands)
         if (
             sent.ops is None
+            or not count  # only reads
             or self._unsent
             or batch.born + ANSWER_SECONDS < sent.deadline  # it has to be answered sooner
             or not self._has_room(batch)
@@ -479,7 +471,7 @@ class Proposer:
     def _refuse(self, ops: Ops, error: RaftException) -> None:
         """Answer everybody in a batch with `error`."""
         self.refused.fail(error, len(ops))
-        refuse(ops, error, self._dirty)
+        refuse(ops, error, self.dirty)
 
     def _give_up_sent(self, count: int) -> None:
         """Answer the first sent batches, which stay in the session."""

@@ -1,4 +1,4 @@
-"""The read gate: reads run when this node's data is as current as their level asks.
+"""The read queue: reads run when this node's data is as current as their level asks.
 
 All reads of one turn and level share a group, and a group costs one READ round. A group is
 confirmed when its answer (a read index and the cluster's clock) came back and that index is
@@ -106,7 +106,7 @@ class AtOnce:
         return self._rounds.join(origin)
 
 
-class ReadGate:
+class ReadQueue:
     """Open, asked and confirmed groups. Loop thread only."""
 
     def __init__(

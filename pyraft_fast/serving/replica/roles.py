@@ -10,6 +10,7 @@ from typing import Final
 
 from pyraft_fast.link.pipe import RoleFact
 
+REMOVED: Final = "removed"
 NO_ROLE: Final = RoleFact("joining", 0, "", "", False)
 LETTERS: Final = {"leader": "l", "follower": "f", "learner": "f"}  # any other: "c"
 _EVENTS: Final = {"l": "on_leader", "f": "on_follower", "c": "on_candidate"}

@@ -9,6 +9,7 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.read_level import ReadLevel
 from pyraft_fast.serving.replica.origin import Origin
+from pyraft_fast.serving.replica.row import Row, fail
 
 NEVER_NS: Final = -(1 << 62)  # before every age
 
@@ -36,9 +37,8 @@ class ReadGroup:
         """Let its reads run, each at its place: their origins become dirty."""
         self.confirmed = True
         for origin in self.origins:
-            if origin.reads and not origin.dirty:
-                origin.dirty = True
-                dirty.append(origin)
+            if origin.reads:
+                origin.wake(dirty)
         self.origins.clear()
 
 
@@ -48,9 +48,9 @@ class Barrier(Origin):
     def __init__(self, rounds: Rounds) -> None:
         super().__init__()
         self.future = Future(("catch up",))
-        self.reads.append((rounds.join(self), None, None))
+        self.queue_read(rounds.join(self), Row("catch up", fail, 0, 0, {}), ())
 
-    def settle(self) -> None:
+    def proceed(self) -> None:
         error = self.reads[0][0].error
         self.future.set(True if error is None else error)
 

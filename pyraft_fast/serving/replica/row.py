@@ -5,12 +5,14 @@ from __future__ import annotations
 import logging
 import sys
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from pyraft_fast._digest import Noted
 from pyraft_fast.errors import HandlerError, RaftException
 from pyraft_fast.limits import DATABASES_MAX
 from pyraft_fast.serving.replica.timing import Tally
+from pyraft_fast.worker.gate import Signature
 
 logger = logging.getLogger(__name__)
 
@@ -18,7 +20,12 @@ UNLIMITED: Final = sys.maxsize
 NOWHERE: Final = -DATABASES_MAX  # the offset of who works in no database
 
 
-class Row:
+def fail(error: RaftException, node: Any, words: Any) -> None:
+    """With `error` bound, a handler that raises it."""
+    raise error
+
+
+class Row(Signature):
     """One command: `least` and `most` count words, the name included.
 
     At most one of `write`, `read`, `connection` is set; a row with none runs on this node at
@@ -27,9 +34,8 @@ class Row:
     `offset` is the worker's that it is called at, in the log, too; a negative one is of a database
     (`worker.data.databases`).
 
-    Of a write: `idle` is a read that gives its answer where it changes nothing (see `execution`),
-    and `weigh` says about how much it answers, from `weigh_least` words on. `grows` says whether it
-    may take more memory, by its words; None where it never does.
+    Of a write: `idle` is a read that gives its answer where it changes nothing (see `reader`),
+    and `weigh` says about how much it answers, from `weigh_least` words on.
     """
 
     def __init__(
@@ -40,23 +46,33 @@ class Row:
         most: int,
         failures: dict[str, int],
     ) -> None:
-        self.name = name
+        super().__init__(name, least, most)
         self.function = function
-        self.least = least
-        self.most = most
         self.failures = failures
         self.tally = Tally()  # of its name, where `Rows` made it
         self.offset = 0
-        self.write = self.read = self.connection = self.at_once = False
+        self.connection = self.at_once = False
         self.idle: Callable[[Any, Any], Any] | None = None
         self.idle_score = self.idle_rest = 0
         self.weigh: Callable[[Any, Any], int] | None = None
         self.weigh_least = 0
-        self.grows: Callable[[Any, Any], bool] | None = None
         self.noted: Noted | None = None  # what runs in its place where the guard looks
         self.whole = self  # the command itself, where this row lets its caller wait for it
         self.waits_if: Callable[[Any], bool] | None = None  # which words need it, if not all do
-        self.refuses = False  # it answers one call with an error, and is looked for anew next time
+
+    def chosen_by(self, words: Any) -> Row:
+        """The row that runs these words: XREAD without BLOCK, for example, is a plain read."""
+        return self if self.waits_if is None or self.waits_if(words) else self.whole
+
+    def as_read(self, function: Callable[[Any, Any], Any]) -> Row:
+        """A read that runs `function` under the name of this command."""
+        row = Row(self.name, function, 1, UNLIMITED, self.failures)
+        row.read, row.offset, row.tally = True, self.offset, self.tally
+        return row
+
+    def failing(self, error: RaftException) -> Row:
+        """A read that answers with `error` in place of this command."""
+        return self.as_read(partial(fail, error))
 
     def perform(self, subject: Any, words: Any) -> Any:
         """Run the handler; its exceptions become error values."""

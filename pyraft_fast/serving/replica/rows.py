@@ -15,7 +15,7 @@ from pyraft_fast._digest import Noted, Reading
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.replica.carrying import carrying
-from pyraft_fast.serving.replica.row import NOWHERE, UNLIMITED, Row
+from pyraft_fast.serving.replica.row import NOWHERE, UNLIMITED, Row, fail
 from pyraft_fast.serving.replica.timing import Stopwatch, Tally
 from pyraft_fast.serving.upgrades.versions import Versions
 from pyraft_fast.worker import table
@@ -34,6 +34,7 @@ from pyraft_fast.worker.words import int32
 SPELLINGS_MAX: Final = 4096
 # These commands came late: a handler of a program by that name goes before them.
 GIVING_WAY: Final = frozenset({"latency", "monitor", "slowlog"})
+NEED_DATA: Final = frozenset({"psubscribe", "ssubscribe", "subscribe", "watch"})
 OURS: Final = "pyraft_fast."  # modules whose reads need no watching
 RowT = TypeVar("RowT")
 NameT = TypeVar("NameT")
@@ -46,7 +47,8 @@ def connection_rows(commands: Commands, failures: dict[str, int]) -> dict[str, R
         most = command.most + 1 if command.most != ANY else UNLIMITED
         row = Row(name, command.function, command.least + 1, most, failures)
         row.connection = True
-        row.at_once = command.at_once
+        row.at_once, row.before_auth = command.at_once, command.before_auth
+        row.needs_data = name in NEED_DATA
         rows[name] = row
     return rows
 
@@ -112,7 +114,7 @@ class Rows:
         row = self._connection.get(low)
         if row is None or (low in GIVING_WAY and self._entry(0, low) is not None):
             row = self.find_at(offset, name)
-        if row is not None and not row.refuses:
+        if row is not None and row.refusal is None:
             remember(self.known_at(offset), name, row)
         if version != self.version:
             self._changed()
@@ -166,7 +168,7 @@ class Rows:
     def _resolve_inside(self, offset: int, name: str) -> Row | None:
         version = self.version
         row = self.find_at(0, name)
-        if row is None or row.refuses or not (row.read or row.write or row.whole is not row):
+        if row is None or not (row.read or row.write or row.whole is not row):
             return row  # the command of a node, not of its data
         if offset == NOWHERE:
             return self._refusing(name, nowhere())
@@ -265,7 +267,7 @@ class Rows:
             row.idle = None if idle is None else self._reading(idle)
             row.weigh, row.weigh_least = weigher_of(function)
             if marks_of(function).grows is not False:
-                row.grows = partial(may_grow, function)
+                row.grows = partial(may_grow, function, self._host)
         row.read = not entry.logged and not entry.local
         if row.read:
             function = self._reading(function)
@@ -274,11 +276,13 @@ class Rows:
 
     def _waiting(self, whole: Row, waits_if: Callable[[Any], bool] | None) -> Row:
         """A row that runs `whole` until it finds something; its connection is blocked meanwhile."""
-        row = Row(whole.name, whole.function, whole.least, whole.most, self.failures)
+        row = Row(whole.name, partial(self._wait, whole), whole.least, whole.most, self.failures)
         row.whole, row.tally = whole, whole.tally
         row.offset, row.waits_if = whole.offset, waits_if
-        row.function = lambda node, words: self.waits.begin(whole, words, whole.offset)
         return row
+
+    def _wait(self, whole: Row, node: Any, words: Any) -> Any:
+        return self.waits.begin(whole, words, whole.offset)
 
     def _count(self, row: Row, name: str) -> None:
         """Let all rows of a handler count together."""
@@ -286,12 +290,8 @@ class Rows:
 
     def _refusing(self, name: str, error: RaftException) -> Row:
         """A row that answers with `error`, at once and on this node alone."""
-
-        def function(node: Any, words: Any) -> None:
-            raise error
-
-        row = Row(name.lower(), function, 1, UNLIMITED, self.failures)
-        row.refuses = True
+        row = Row(name.lower(), partial(fail, error), 1, UNLIMITED, self.failures)
+        row.refusal = error
         return row
 
     def _reading(self, function: Callable[..., Any]) -> Callable[..., Any]:

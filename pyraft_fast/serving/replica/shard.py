@@ -2,8 +2,8 @@
 
 It decides what a turn does: take records from the ring for a bounded time, apply them, let the
 answers out; and what happens when consensus says something or is gone. A consensus process that
-dies is started again at once; the data stays. It knows nothing of sockets: whom it serves is its
-`Front`.
+dies is started again at once; the data stays. It knows nothing of sockets: its `Owner` has the
+clients.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from pyraft_fast import _entry
 from pyraft_fast.errors import ClusterDown, RaftException, TryAgain, Uncertain
@@ -22,32 +22,33 @@ from pyraft_fast.future import Future
 from pyraft_fast.limits import MIB
 from pyraft_fast.link.pipe import Ready, RoleFact
 from pyraft_fast.serving.callbacks import Callbacks
-from pyraft_fast.serving.divergence.guard import Guard, Means
+from pyraft_fast.serving.divergence.guard import Guard
 from pyraft_fast.serving.host import Host, say
 from pyraft_fast.serving.replica import clocks
 from pyraft_fast.serving.replica.apply import Applier, NodeFailure
 from pyraft_fast.serving.replica.consensus_link import Consensus, Events, Request
 from pyraft_fast.serving.replica.evicting import Evicting
 from pyraft_fast.serving.replica.expiry import Expiry
-from pyraft_fast.serving.replica.front import Callers, Front
-from pyraft_fast.serving.replica.memory import Means as MemoryMeans
 from pyraft_fast.serving.replica.memory import Memory
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import SWEEP_SECONDS, Proposer
-from pyraft_fast.serving.replica.reads import ReadGate
+from pyraft_fast.serving.replica.reader import Reader
+from pyraft_fast.serving.replica.reads import ReadQueue
 from pyraft_fast.serving.replica.requests import Requests
 from pyraft_fast.serving.replica.restarts import Restarts
 from pyraft_fast.serving.replica.roles import NO_ROLE, callbacks_of, line_of, shown
 from pyraft_fast.serving.replica.rounds import Barrier
 from pyraft_fast.serving.replica.rows import Rows
 from pyraft_fast.serving.replica.spare_time import SpareTime
-from pyraft_fast.serving.snapshots import saving
 from pyraft_fast.serving.snapshots.saving import Saving
 from pyraft_fast.serving.soon import Soon
 from pyraft_fast.serving.upgrades import standstill
+from pyraft_fast.serving.upgrades.agreeing import Program
 from pyraft_fast.serving.upgrades.standstill import Unable
-from pyraft_fast.serving.upgrades.versions import Versions
+from pyraft_fast.serving.upgrades.versions import VersionOwner, Versions
 from pyraft_fast.settings import Settings
+from pyraft_fast.worker.commands.once import Once
+from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
 from pyraft_fast.worker.records import Commands
 
 logger = logging.getLogger(__name__)
@@ -60,11 +61,23 @@ LOGGED: Final = (_entry.KIND_NOOP, _entry.KIND_COMMANDS, _entry.KIND_CONFIG)
 Spawn = Callable[[asyncio.AbstractEventLoop, Events], Consensus]
 
 
-class Shard:
-    """State and events of one. Loop thread only, but for plain reads of facts."""
+class Owner(Protocol):
+    """The service, as its shard sees it."""
 
-    front: Front
-    waits: Callers
+    waits: Any  # `Waits`, the callers that wait for keys
+
+    def open(self) -> None: ...
+    def role_changed(self) -> None: ...
+    def currency_changed(self) -> None: ...
+    def entries_skipped(self) -> None: ...
+    def resume(self) -> None: ...
+    def halt(self) -> None: ...
+    def ended(self) -> None: ...
+    def is_attended(self) -> bool: ...
+
+
+class Shard(VersionOwner):
+    """Loop thread only, but for plain reads of facts."""
 
     def __init__(
         self,
@@ -74,48 +87,41 @@ class Shard:
         loop: asyncio.AbstractEventLoop,
         spawn: Spawn,
         about_connections: Commands,
+        owner: Owner,
     ) -> None:
         self.host = host
         self.settings = settings
         self.loop = loop
         self.callbacks = callbacks
         self._spawn = spawn
+        self._owner = owner
+        self.gate = host.store.databases.gate
+        self.gate.reset(loop.time)
         self.dirty: list[Origin] = []
         self._attends = False  # consensus knows that clients wait for what others write
-        self._drain_soon, self._settle_soon = Soon(loop, self.drain), Soon(loop, self.settle)
-        self.versions = Versions(host, loop, self.write_ahead, settings.folder)
+        self._drain_soon, self.settle_soon = Soon(loop, self.drain), Soon(loop, self.settle)
+        self.versions = Versions(host, loop, self, settings.folder)
         self.versions.accepts_changes = settings.accept_changes
         self.versions.databases = settings.databases
         self.rows = Rows(host, self.versions, about_connections)
         host.store.changes.choose_events(settings.notify_events)
-        self.proposer = Proposer(loop, self.dirty, lambda: self.front.resume(), self._arm)
-        self.gate = ReadGate(loop, self, self.dirty, settings.reads, self._arm)
-        means = Means(lambda: self.consensus, lambda: self.front.halt(), self.fail, self._arm)
-        self.guard = Guard(host, settings.digests, loop, means, settings.folder)
+        self.proposer = Proposer(loop, self.dirty, owner.resume, self.arm)
+        self.read_queue = ReadQueue(loop, self, self.dirty, settings.reads, self.arm)
+        self.reader = Reader(host, self.proposer, self.read_queue, self.rows.stopwatch)
+        self.guard = Guard(host, settings.digests, loop, self, settings.folder)
+        self.reader.holder = self.guard.holder
         self.applier = Applier(
-            host, self.rows, self.proposer, self.gate, self.dirty, self._membership,
+            host, self.rows, self.proposer, self.read_queue, self.dirty, self._membership,
             self.guard.track, self.versions.foreign, lambda: self.versions.has_new_others,
         )  # fmt: skip
-        self._join_parts(loop)
+        host.store.databases.once = Once(host.store, self.applier.carry)
+        self.standstill = standstill.Standstill(host, loop, self.versions, self)
+        self.clocks = clocks.Clocks(host, loop, self)
         self.expiry = Expiry(loop, host.store, self.proposer, self.clocks.now_ms)
-        self.memory = Memory(
-            host, loop, settings,
-            Evicting(host.store, self.proposer, self.versions.need, time.time_ns()),
-            MemoryMeans(
-                self._refuse_growth, lambda: self.versions.tell(), lambda: self.versions.fills(),
-                lambda: self.role.leader_nid,
-            ),
-        )  # fmt: skip
-        self.versions.memory = lambda: self.memory.fill
-        self.versions.on_memory = self.memory.look
-        self.saving = Saving(
-            loop, settings, host.store, self.rows, self.applier,
-            saving.Means(
-                lambda: self.applier.meta(self.cluster), lambda: self.is_ending,
-                lambda: self._loading is not None, self._snapshot_taken,
-            ),
-        )  # fmt: skip
-        self.requests = Requests(loop, self._arm)
+        evicting = Evicting(host.store, self.proposer, self.versions.need, time.time_ns())
+        self.memory = Memory(host, loop, settings, evicting, self.versions)
+        self.saving = Saving(loop, settings, host.store, self.rows, self.applier, self)
+        self.requests = Requests(loop, self.arm)
         self.restarts = Restarts(loop, self._start_consensus)
         self.recent: deque[tuple[float, str]] = deque(maxlen=RECENT_MAX)  # (epoch, what happened)
         self._named: list[str] = []  # members, as they were noted last
@@ -133,20 +139,6 @@ class Shard:
         self.is_stopping = False
         self.writes_last = False  # a snapshot that the stop waits for, however long it takes
         self._sweeping: asyncio.TimerHandle | None = None
-
-    def _join_parts(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Let the parts know each other, and what they may do."""
-        self.versions.send = self._tell
-        self.versions.on_foreign = self._block
-        ways = standstill.Means(self._go_on, self._fetch, self.fail)
-        self.standstill = standstill.Standstill(self.host, loop, self.versions, ways)
-        timing = clocks.Means(
-            self.ask_status, self._set_clock, self.versions.propose_shift, self.versions.shifts,
-            self._let_in,
-        )  # fmt: skip
-        self.clocks = clocks.Clocks(self.host, loop, timing)
-        self.versions.on_agreement = self.clocks.agreed
-        self.versions.shift_ms = lambda: self.clocks.shift_ms
 
     # Starting
 
@@ -175,11 +167,12 @@ class Shard:
         if not self.versions.heard(nid, note):
             self.guard.heard(nid, note)
 
-    def _tell(self, nid: str, note: bytes) -> None:
+    def send_note(self, nid: str, note: bytes) -> None:
+        """Send a note to the serving side of node `nid`, or of all nodes. It may be lost."""
         if self.consensus is not None:
             self.consensus.digests(nid, note)
 
-    def _fetch(self, index: int) -> None:
+    def fetch(self, index: int) -> None:
         """This program cannot run entry `index`: go on behind data of other nodes that hold it."""
         if self._said.role == "leader":
             self.ask(Future(("transfer",)), Request("transfer", [""]))
@@ -208,7 +201,7 @@ class Shard:
         self._drain_soon()
         if not self.started.done():
             self.callbacks.tell("on_start")
-            self.open()
+            self._owner.open()
 
     # What consensus says
 
@@ -232,12 +225,12 @@ class Shard:
         leads = now.role == "leader" and now.serving
         self.versions.lead(leads, self.applier.founded_ms >= self.started_ms)
         self.clocks.take_part(leads, now.serving)
-        self._let_in()
-        if self.front.loading != (self._is_blocked or not self._is_whole):
-            self._block()  # what blocks a follower does not block a leader
+        self.update_serving()
+        if self.gate.loading != (self._is_blocked or not self._is_whole):
+            self.update_loading()  # what blocks a follower does not block a leader
         self.expiry.lead(leads)
-        self.memory.lead(leads)
-        self.take_role(now.role)
+        self.memory.lead(leads, now.leader_nid)
+        self._owner.role_changed()
         changed = (before.role, before.term) != (now.role, now.term)
         if changed and now is self._said and now.term:
             self.note(line_of(now))
@@ -249,17 +242,14 @@ class Shard:
             self.callbacks.tell("on_ready")
         if before.serving and not now.serving:
             self.host.store.changes.tracking.forget()  # what others write does not come here
-        self._settle_soon()
+        self.settle_soon()
 
-    def _let_in(self) -> None:
+    def update_serving(self) -> None:
         """Serve, if a leader is known and the time."""
-        self.gate.set_serving(self.role.serving and self.clocks.is_settled)
+        self.read_queue.set_serving(self.role.serving and self.clocks.is_settled)
         self._let_write()
 
-    def _refuse_growth(self, is_full: bool) -> None:
-        self.front.is_full = is_full
-
-    def _set_clock(self, follows_wall: bool, advance_ms: int) -> None:
+    def set_clock(self, follows_wall: bool, advance_ms: int) -> None:
         if self.consensus is not None:
             self.consensus.clock(follows_wall, advance_ms)
 
@@ -280,7 +270,7 @@ class Shard:
             if self.role.role == "leader":  # it has applied an entry of its own term
                 self._set_current(True)
             elif self._barrier is None:
-                self._barrier = Barrier(self.gate.linearizable)
+                self._barrier = Barrier(self.read_queue.linearizable)
                 self._barrier.future.add_done_callback(self._barrier_passed)
         may_answer = self.is_current or not self.versions.mine.offers
         self.proposer.set_serving(serving and may_answer and not self._is_blocked)
@@ -294,11 +284,11 @@ class Shard:
     def _set_current(self, is_current: bool) -> None:
         if is_current != self.is_current:
             self.is_current = is_current
-            self.currency_changed()
+            self._owner.currency_changed()
 
     def _resend(self) -> None:
         self.proposer.resend()
-        self.gate.ask_again()
+        self.read_queue.ask_again()
 
     def note(self, text: str) -> None:
         """Keep what happened, for who looks at this node. It names no keys and no values."""
@@ -309,7 +299,7 @@ class Shard:
         if self._fatal is not None or self.is_stopping:
             return
         self._fatal = (status, text)
-        self.front.loading = True
+        self.gate.loading = True
         if not self.started.done():
             self.started.set(RaftException(text))
         else:
@@ -328,9 +318,9 @@ class Shard:
         consensus.close()
         self.proposer.drop_session()
         self.requests.drop()
-        self.gate.hold()
+        self.read_queue.hold()
         if self.is_stopping:
-            self.ended()
+            self._owner.ended()
             return
         self._role(RoleFact("joining", self.role.term, "", "", False))
         self.settle()
@@ -344,34 +334,32 @@ class Shard:
             self.host.log_error(gone)
             self.note(gone)
 
-    # Left to `Service`, which knows the front
+    # For the parts of the shard
 
-    def open(self) -> None:
-        """The data are there for the first time: clients may come."""
-        raise NotImplementedError
+    def halt(self) -> None:
+        """The data are wrong: serve nothing from now on."""
+        self.gate.loading = True
+        self.guard.stop()
+        self._owner.halt()
 
-    def take_role(self, role: str) -> None:
-        """The node's part in the cluster may be another one than before."""
-        raise NotImplementedError
+    def agreement_changed(self) -> None:
+        self.clocks.agreed()
 
-    def pass_by(self) -> None:
-        """The data go on behind a snapshot, and messages before that are never heard here."""
-        raise NotImplementedError
+    def peer_memory_changed(self) -> None:
+        self.memory.look()
 
-    def currency_changed(self) -> None:
-        """`is_current` has changed."""
-        raise NotImplementedError
+    def describe(self, program: Program) -> Program:
+        return program._replace(shift_ms=self.clocks.shift_ms, memory=self.memory.fill)
 
-    def ended(self) -> None:
-        """Consensus has ended while the node stops."""
-        raise NotImplementedError
+    def is_loading(self) -> bool:
+        return self._loading is not None
 
     def write_ahead(self, words: list[Any]) -> None:
         """Put a command of the system's own into the log, in front of all that has not left yet.
 
         Clients may have written before this node led, and what they wrote means what is agreed.
         """
-        raise NotImplementedError
+        self.proposer.write_ahead(words, SYSTEM_OFFSET)
 
     # Applying
 
@@ -380,7 +368,6 @@ class Shard:
         """Whether the data are those of an entry, so that one may go on from there."""
         return self._loading is None and self._fatal is None and not self.guard.halted
 
-    @property
     def is_ending(self) -> bool:
         """Whether no more commands are taken."""
         return self.is_stopping or self._fatal is not None or self.guard.halted
@@ -394,19 +381,20 @@ class Shard:
         """
         return bool(self.standstill or (self.versions.foreign and self.role.role != "leader"))
 
-    def _block(self) -> None:
+    def update_loading(self) -> None:
         """Keep clients waiting as long as that is so."""
         if self._is_blocked or not self._is_whole:
-            self.front.begin_load(self.loop.time())
-            self._arm()
+            self.reader.begin_load(self.loop.time())
+            self.arm()
         else:
-            self.front.loading = False
-            self.front.go_on()
+            self.gate.loading = False
+            self.reader.go_on()
+            self._owner.resume()
         self._let_write()
 
-    def _go_on(self) -> None:
+    def go_on(self) -> None:
         """The standstill is over."""
-        self._block()
+        self.update_loading()
         self.drain()
 
     def _pass_over(self, record: Any) -> None:
@@ -441,7 +429,7 @@ class Shard:
         """Go no further than the entry before one that this program cannot run."""
         self.applier.index = error.index - 1
         self.standstill.begin(error)
-        self._block()
+        self.update_loading()
 
     def drain_to_removal(self) -> bool:
         """Apply all there will be; whether it ends with this node's removal, or goes beyond."""
@@ -456,7 +444,7 @@ class Shard:
         applier = self.applier
         take = self._pass_over if self.standstill.is_fetching else applier.record
         while taken and self._loading is None:
-            if self.waits.waiters:
+            if self._owner.waits.waiters:
                 self._take_watched(taken[0], take)
             else:
                 take(taken[0])
@@ -472,12 +460,12 @@ class Shard:
 
     def _take_watched(self, record: Any, take: Callable[[Any], None]) -> None:
         """Take a record, and let those try again who wait for a key that it touched."""
-        self.waits.look()
+        self._owner.waits.look()
         try:
             take(record)
         finally:
-            hits = self.waits.look_away()
-        self.waits.touched(hits)
+            hits = self._owner.waits.look_away()
+        self._owner.waits.touched(hits)
 
     def _drain_rest(self, consensus: Consensus) -> None:
         """Apply what a dead consensus process left in the ring: it is committed.
@@ -511,7 +499,7 @@ class Shard:
             dirty.clear()
             for origin in now:
                 origin.settle()
-        attends = bool(self.waits.waiters) or self.front.hears()
+        attends = self._owner.is_attended()
         if attends != self._attends and self.consensus is not None:
             self._attends = attends
             self.consensus.attend(attends)
@@ -521,12 +509,12 @@ class Shard:
     def _load(self, path: str, then: Callable[[], None]) -> None:
         """Load a snapshot in slices; `then` is called when it is in."""
         self.saving.writer.measure(path)
-        self.pass_by()
+        self._owner.entries_skipped()
         self._set_current(False)
         self._loading = self.applier.load(path)
         self._after_load = then
-        self.front.begin_load(self.loop.time())
-        self._arm()
+        self.reader.begin_load(self.loop.time())
+        self.arm()
         self._load_step()
 
     def _load_step(self) -> None:
@@ -544,11 +532,11 @@ class Shard:
             return
         self._loading = self._after_load = None
         self.standstill.end()
-        self.waits.all_touched()
+        self._owner.waits.all_touched()
         self._replaced()
         self.note(f"loaded the snapshot of entry {self.applier.index}")
         self.saving.loaded()
-        self._block()
+        self.update_loading()
         then()
 
     def _replaced(self) -> None:
@@ -556,7 +544,7 @@ class Shard:
         self.host.store.changes.on_replaced()
         self.host.store.databases.users.look()
 
-    def _snapshot_taken(self, path: str, index: int, term: int) -> None:
+    def snapshot_taken(self, path: str, index: int, term: int) -> None:
         if self.consensus is not None:
             self.consensus.snapshot_taken(path, index, term)
         self.note(f"wrote a snapshot of entry {index}")
@@ -595,7 +583,7 @@ class Shard:
         self.versions.tick()
         self.host.store.databases.second_passed()
 
-    def _arm(self) -> None:
+    def arm(self) -> None:
         """Somebody waits: look for what is overdue from now on."""
         if self._sweeping is None:
             self._sweeping = self.loop.call_later(SWEEP_SECONDS, self._sweep)
@@ -604,13 +592,13 @@ class Shard:
         self._sweeping = None
         now = self.loop.time()
         self.proposer.sweep(now)
-        self.gate.sweep(now)
+        self.read_queue.sweep(now)
         self.requests.sweep(now)
-        self.front.sweep(now)
+        self.reader.sweep(now)
         self.settle()
         held = self.guard.sweep(now) or self._loading is not None
-        if held or not (self.proposer.idle and self.gate.idle and self.requests.idle):
-            self._arm()
+        if held or not (self.proposer.idle and self.read_queue.idle and self.requests.idle):
+            self.arm()
 
     # Stopping
 
@@ -618,6 +606,13 @@ class Shard:
     def can_answer(self) -> bool:
         """Whether what is under way can still come to an end."""
         return self.consensus is not None and self._fatal is None and not self.guard.halted
+
+    def refuse_unsent(self, error: RaftException) -> None:
+        """Answer every read, and every write that has not left this node, with `error`."""
+        self.proposer.refuse_unsent(error)
+        self.read_queue.refuse_all(error)
+        self.reader.go_on(error)
+        self._owner.resume()
 
     def take_rest(self) -> None:
         """Apply what is left in the ring: nothing more comes."""

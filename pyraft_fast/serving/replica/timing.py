@@ -111,7 +111,7 @@ class Stopwatch:
 
     def __init__(self) -> None:
         self.slow_ns = NEVER_NS
-        self.on_slow: Slow = lambda took_ns, words, origin: None
+        self.on_slow: Slow | None = None
         self.is_exact = False  # every run is timed
         self.since = 0  # the last tick that was seen
 
@@ -124,14 +124,14 @@ class Stopwatch:
         """Handlers run from now on."""
         self.since = tick_ns()
 
-    def run(self, row: Any, subject: Any, words: Any) -> Any:
+    def run(self, row: Any, subject: Any, words: Any, origin: Any) -> Any:
         """Run one handler by itself, as they do it in the loops."""
         tally: Tally = row.tally
         self.start()
         began = monotonic_ns() if tally.rest == 0 or self.is_exact else 0
         tally.rest -= 1
         value = row.perform(subject, words)
-        self.end(tally, began, tick_ns(), words, None)
+        self.end(tally, began, tick_ns(), words, origin)
         return value
 
     def end(self, tally: Tally, began: int, now: int, words: Any, origin: Any) -> None:
@@ -147,5 +147,5 @@ class Stopwatch:
             if tally.rest < 0:  # its turn had come, whatever limit there is
                 tally.rest = ONE_IN - 1 if is_one_of_many else 0
             tally.times.add(took, ONE_IN if is_one_of_many and not self.is_exact else 1)
-        if took >= self.slow_ns:
+        if took >= self.slow_ns and self.on_slow is not None:
             self.on_slow(took, words, origin)

@@ -5,17 +5,15 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable
-from typing import Final, NamedTuple
+from typing import Final, Protocol
 
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.serving.replica.apply import Applier
 from pyraft_fast.serving.replica.rows import Rows
 from pyraft_fast.serving.snapshots.backups import Backups
-from pyraft_fast.serving.snapshots.snapshot import SnapshotWriter, Taken, Waiter, tell_all
+from pyraft_fast.serving.snapshots.snapshot import SnapshotWriter, Waiter, tell_all
 from pyraft_fast.settings import Settings
-from pyraft_fast.storage.snapshot import Meta
 from pyraft_fast.worker.data.store import Store
 
 logger = logging.getLogger(__name__)
@@ -23,13 +21,14 @@ logger = logging.getLogger(__name__)
 LATER_SECONDS: Final = 0.05  # until another look at whether one may begin
 
 
-class Means(NamedTuple):
-    """What it needs of its shard."""
+class SnapshotOwner(Protocol):
+    """The shard, as its snapshots see it."""
 
-    meta: Callable[[], Meta]  # the head of a snapshot of now
-    is_ending: Callable[[], bool]
-    is_loading: Callable[[], bool]
-    taken: Taken  # told of each snapshot that is written
+    cluster: int
+
+    def is_ending(self) -> bool: ...
+    def is_loading(self) -> bool: ...
+    def snapshot_taken(self, path: str, index: int, term: int) -> None: ...
 
 
 class Saving:
@@ -42,14 +41,14 @@ class Saving:
         store: Store,
         rows: Rows,
         applier: Applier,
-        means: Means,
+        owner: SnapshotOwner,
     ) -> None:
         self._loop = loop
         self._settings = settings
         self._store = store
         self._rows = rows
         self._applier = applier
-        self._means = means
+        self._owner = owner
         self.writer = SnapshotWriter(loop, settings.folder, settings.nid, self._taken)
         self.backups = Backups(loop, self.want)
         self.index = 0  # the last entry in the newest snapshot
@@ -67,7 +66,7 @@ class Saving:
         self.writer.wait(waiters)
         self._rows.used_anew()
         self._inside = self._applier.commands, self._applier.log_bytes
-        self.writer.start(self._means.meta(), self._store.dump_items)
+        self.writer.start(self._applier.meta(self._owner.cluster), self._store.dump_items)
 
     def ask(self) -> None:
         """Consensus wants one, for a peer or for room on the disk."""
@@ -82,11 +81,11 @@ class Saving:
 
     def _write_wanted(self) -> None:
         """One for all who want one, as soon as none is being written or loaded."""
-        if self._means.is_ending():
+        if self._owner.is_ending():
             error = TryAgain("the node stops; no snapshot was written")
         elif self._applier.index == 0:
             error = TryAgain("there is nothing to write yet")
-        elif self.writer.busy or self._means.is_loading():
+        elif self.writer.busy or self._owner.is_loading():
             self._loop.call_later(LATER_SECONDS, self._write_wanted)
             return
         else:
@@ -101,7 +100,7 @@ class Saving:
         self.known(index)
         self.seconds = int(time.time())
         logger.debug("snapshot of entry %d written to %s", index, path)
-        self._means.taken(path, index, term)
+        self._owner.snapshot_taken(path, index, term)
 
     def known(self, index: int) -> None:
         """There is one of this entry."""

@@ -13,8 +13,7 @@ what was acknowledged. So the node stands still at entry 49:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Protocol
 
 from pyraft_fast import _entry
 from pyraft_fast.errors import RaftException
@@ -77,12 +76,12 @@ def check_known(index: int, record: Any, foreign: dict[str, Meaning]) -> None:
                 raise Unable(index, key, foreign[key])
 
 
-class Means(NamedTuple):
-    """What a standstill does to its node."""
+class StandstillOwner(Protocol):
+    """The shard, as a standstill sees it."""
 
-    go_on: Callable[[], None]  # apply the log again
-    fetch: Callable[[int], None]  # ask other nodes for data that hold this entry
-    fail: Callable[[str, int], None]  # stop the node
+    def go_on(self) -> None: ...
+    def fetch(self, index: int) -> None: ...
+    def fail(self, text: str, status: int) -> None: ...
 
 
 class Standstill:
@@ -93,12 +92,12 @@ class Standstill:
         host: Host,
         loop: asyncio.AbstractEventLoop,
         versions: Versions,
-        means: Means,
+        owner: StandstillOwner,
     ) -> None:
         self._host = host
         self._loop = loop
         self._versions = versions
-        self._means = means
+        self._owner = owner
         self._error: Unable | None = None
         self._since = self._asked = 0.0
         self._has_helped = False
@@ -130,14 +129,14 @@ class Standstill:
         is_known = error.name not in self._versions.foreign and not error.is_begun
         if is_known and not self.is_fetching:
             self.end()
-            self._means.go_on()
+            self._owner.go_on()
             return
         now = self._loop.time()
         waited = now - self._since
         if not self._versions.has_others:
             if waited > ALONE_SECONDS:
                 self.end()
-                self._means.fail(f"{error}. {CURE}", 1)
+                self._owner.fail(f"{error}. {CURE}", 1)
         elif self._host.store.level == 1 and not self._versions.has_new_others:
             if waited > LEGACY_SECONDS:
                 self._host.log_warn(
@@ -150,7 +149,7 @@ class Standstill:
                 self._host.log_warn(f"{error}; getting the data from the other nodes")
             self._asked = now
             self.is_fetching = True
-            self._means.fetch(error.index)
+            self._owner.fetch(error.index)
         elif waited > HELP_SECONDS and not self._has_helped:
             self._has_helped = True
             self._host.log_error(

@@ -18,7 +18,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from pyraft_fast.errors import ProtocolError, RaftException, TryAgain
@@ -60,7 +60,18 @@ AGAIN_SECONDS: Final = 2.0  # between proposals of the same
 NAMES_SHOWN: Final = 10
 AGREEMENT_LEVEL: Final = 2  # the first level at which the log names the version of each command
 
-Propose = Callable[[list[Any]], None]
+
+class VersionOwner:
+    """The shard, as its versions see it. This base class serves where there is no cluster."""
+
+    def write_ahead(self, words: list[Any]) -> None: ...
+    def send_note(self, nid: str, note: bytes) -> None: ...
+    def update_loading(self) -> None: ...
+    def agreement_changed(self) -> None: ...
+    def peer_memory_changed(self) -> None: ...
+    def describe(self, program: Program) -> Program:
+        """Add this node's clock and memory to the note for the other nodes."""
+        return program
 
 
 def refusal(name: str, nids: Iterable[str]) -> TryAgain:
@@ -96,14 +107,14 @@ class Versions:
     """Loop thread only, but for `changed`."""
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, propose: Propose, folder: str
+        self, host: Host, loop: asyncio.AbstractEventLoop, owner: VersionOwner, folder: str
     ) -> None:
         self._host = host
         self._path = names.joined(folder, names.program_name(host.nid))
         self._cluster = 0
         self._before: dict[str, Meaning] = {}
         self._loop = loop
-        self._propose = propose
+        self._owner = owner
         self._functions = Functions(host.worker_map)
         self.mine = Program(LEVEL, {})
         self.foreign: dict[str, Meaning] = {}  # agreed on, and not in this program
@@ -112,13 +123,6 @@ class Versions:
         self._leads = False
         self.databases = COUNT_FIRST  # that there are to be, by this node's settings
         self._is_young = False  # the cluster was founded after this node started
-        self.on_foreign: Callable[[], None] = lambda: None  # called when there is some, or none
-        self.on_agreement: Callable[[], None] = lambda: None  # called when another is in force
-        self.shift_ms: Callable[[], int | None] = lambda: None  # of this machine's clock
-        self.memory: Callable[[], Fill] = Fill  # of this node
-        # Called when another node is full, or not any more
-        self.on_memory: Callable[[], None] = lambda: None
-        self.send: Callable[[str, bytes], None] = lambda nid, note: None
         self.used: dict[str, int] = {}  # versions that the log has behind the newest snapshot
         self._others: dict[str, float] = {}  # members besides this one, since when
         self._heard: dict[str, tuple[Program, float]] = {}
@@ -200,7 +204,7 @@ class Versions:
         """Another agreement is in force."""
         self.find_foreign()
         self._count_databases()
-        self.on_agreement()
+        self._owner.agreement_changed()
 
     def find_foreign(self) -> None:
         """The program changed, or the agreement: is there anything that only others can run?"""
@@ -216,7 +220,7 @@ class Versions:
                         "this code; if it does something else to the data, state a new version"
                     )
         if before != bool(self.foreign):
-            self.on_foreign()
+            self._owner.update_loading()
 
     def _find(self, key: str, said: Meaning) -> Function | None:
         """What runs a command of the log in the version agreed on."""
@@ -241,8 +245,11 @@ class Versions:
     def tell(self) -> None:
         """Say what this node can, and what its clock says."""
         if self._others:
-            mine = self.mine._replace(shift_ms=self.shift_ms(), memory=self.memory())
-            self.send("", encode(mine))
+            self._owner.send_note("", encode(self._owner.describe(self.mine)))
+
+    def reachable(self, level: int) -> list[str]:
+        """The other members that spoke lately and know this level."""
+        return [nid for nid in self.fills() if self._heard[nid][0].level >= level]
 
     def shifts(self) -> dict[str, int]:
         """Of the wall clocks of other members that spoke lately; see `clocks`."""
@@ -282,7 +289,7 @@ class Versions:
         self._mute.pop(nid, None)
         self._heard[nid] = (program, now)
         if (LEGACY if before is None else before[0]).memory.is_full != program.memory.is_full:
-            self.on_memory()
+            self._owner.peer_memory_changed()
         if before is None or before[0][:2] != program[:2]:
             if before is None:
                 self.tell()  # it may be new, and wait for the same
@@ -352,7 +359,7 @@ class Versions:
         store = self._host.store
         is_news = store.databases.count != self.databases
         if self._leads and is_news and store.level >= DATABASES_LEVEL:
-            self._propose([COUNT, self.databases])
+            self._owner.write_ahead([COUNT, self.databases])
 
     def consider(self) -> None:
         """Where this node leads: propose what follows from what the nodes can, if that is news."""
@@ -392,7 +399,7 @@ class Versions:
 
     def _offer(self, agreement: Agreement, changed: Agreement) -> None:
         self._proposed = (agreement.index, self._loop.time() + AGAIN_SECONDS)
-        self._propose([AGREE, agreement.index, changed.encode()])
+        self._owner.write_ahead([AGREE, agreement.index, changed.encode()])
 
     # What a command means
 

@@ -23,6 +23,7 @@ from pyraft_fast.errors import CommandError, StorageError
 from pyraft_fast.limits import DATABASES_MAX, NAME_LENGTH_MAX
 from pyraft_fast.worker.acl.users import Users
 from pyraft_fast.worker.data.codes import DATABASE
+from pyraft_fast.worker.gate import Gate
 from pyraft_fast.worker.marks import mark, marks_of
 from pyraft_fast.worker.words import int32
 
@@ -114,6 +115,7 @@ class Databases:
         "count",
         "expired_keys",
         "first_keys",
+        "gate",
         "is_noting",
         "once",
         "users",
@@ -127,6 +129,7 @@ class Databases:
         self.is_noting = False  # the entry being applied is digested
         self.once: Any = None  # the writes that came by RAFT.ONCE; see `once`
         self.users = Users(self)
+        self.gate = Gate()
         # Of a program's commands whose first word is a key of a store with a name: its data.
         self.first_keys: dict[str, Any] = {}
 

@@ -53,6 +53,26 @@ def tell_each(listeners: Iterable[Listener], message: Message) -> None:
         listener.hear(message)
 
 
+class Courier(Protocol):
+    """Brings messages to their listeners, and may gather them until the end of a turn."""
+
+    def tell(self, listeners: Any, message: Message) -> None:
+        """Bring one message."""
+        tell_each(listeners, message)
+
+    def hand_out(self) -> None:
+        """Bring the gathered messages now."""
+        return
+
+    def is_own(self) -> bool:
+        """Whether a client of this node sent the command that is running."""
+        return True
+
+
+class Direct(Courier):
+    """Gathers nothing."""
+
+
 class Channels:
     """The listeners of one node, by kind and name of what they listen to."""
 
@@ -62,15 +82,13 @@ class Channels:
         self.is_current = False  # this node has caught up with the others since it started
         # For who subscribes and has no confirmation yet: what clients of this node said meanwhile
         self.held: Final[dict[Any, list[tuple[str, str, bool]]]] = {}
-        self.is_own: Callable[[], bool] = lambda: True  # whether such a client speaks now
-        self.tell: Callable[[Any, Message], None] = tell_each  # or somebody who gathers them
-        self.deliver: Callable[[], None] = lambda: None  # what was gathered, to who listens yet
+        self.courier: Courier = Direct()
         self._for_events = 0  # names that may hear of events
         self.on_events: Callable[[], None] = lambda: None  # called when that begins or ends
 
     def join(self, listener: Listener, kind: str, name: str) -> None:
         """Let somebody hear what comes from now on."""
-        self.deliver()
+        self.courier.hand_out()
         if name not in self.of[kind]:
             self.of[kind][name] = {}
             self._count_events(kind, name, 1)
@@ -78,7 +96,7 @@ class Channels:
 
     def leave(self, listener: Listener, kind: str, name: str) -> None:
         """Undo `join`."""
-        self.deliver()
+        self.courier.hand_out()
         listeners = self.of[kind][name]
         del listeners[listener]
         if not listeners:
@@ -107,11 +125,11 @@ class Channels:
         count = 0
         named = self.of[NAMED].get(channel)
         if named is not None:
-            self.tell(named, Message("message", channel, text))
+            self.courier.tell(named, Message("message", channel, text))
             count = len(named)
         for pattern, listeners in self.of[PATTERN].items():
             if fits(pattern, channel):
-                self.tell(listeners, Message("pmessage", pattern, channel, text))
+                self.courier.tell(listeners, Message("pmessage", pattern, channel, text))
                 count += len(listeners)
         return count
 
@@ -122,11 +140,11 @@ class Channels:
         listeners = self.of[SHARDED].get(channel)
         if listeners is None:
             return 0
-        self.tell(listeners, Message("smessage", channel, text))
+        self.courier.tell(listeners, Message("smessage", channel, text))
         return len(listeners)
 
     def _hold(self, channel: str, text: str, is_sharded: bool) -> None:
-        if self.is_own():
+        if self.courier.is_own():
             for messages in self.held.values():
                 if len(messages) <= HELD_MESSAGES_MAX:
                     messages.append((channel, text, is_sharded))

@@ -8,17 +8,20 @@ from pyraft_fast.serving.replica.propose cimport Proposer
 from pyraft_fast.serving.replica.rounds cimport ReadGroup, Rounds
 from pyraft_fast.serving.replica.row cimport Row
 from pyraft_fast.serving.replica.timing cimport Stopwatch, Tally
+from pyraft_fast.worker.gate cimport Gate
 
 cdef Bounds bounds
 
 
-cdef class Execution:
+cdef class Reader:
     cdef public object host
     cdef public Proposer proposer
-    cdef public object gate
+    cdef public object read_queue
     cdef public Stopwatch stopwatch
-    cdef public bint loading
-    cdef public object closed
+    cdef public Gate gate
+    cdef public object holder
+    cdef public bint alone
+    cdef double _patient_until
     cdef public list postponed
     cdef public bint reading
 

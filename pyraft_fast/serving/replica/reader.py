@@ -18,15 +18,19 @@ from typing import Any, Final
 from pyraft_fast._ahead import warm_reads
 from pyraft_fast._system import monotonic_ns, tick_ns
 from pyraft_fast.errors import RaftException
+from pyraft_fast.future import Future
+from pyraft_fast.serving.divergence.holding import Holder
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import Proposer
-from pyraft_fast.serving.replica.reads import ReadGate
-from pyraft_fast.serving.replica.rounds import ReadGroup, Rounds
+from pyraft_fast.serving.replica.reads import ReadQueue
+from pyraft_fast.serving.replica.rounds import Barrier, ReadGroup, Rounds
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.serving.replica.timing import Stopwatch
+from pyraft_fast.worker.gate import still_loading
 
+PATIENCE_SECONDS: Final = 0.1  # of admitted reads that a load holds up
 IDLE_SCORE_MAX: Final = 48
 IDLE_SCORE_MIN: Final = 16  # to be taken for idle
 IDLE_FINE: Final = 16  # for a write that would change something
@@ -34,18 +38,60 @@ IDLE_REST: Final = 3  # writes of a row that are not looked at after one that wa
 IDLE_REST_VAIN: Final = 15  # and after one in vain
 
 
-class Execution:
+class Reader:
     """The reads of one node. Loop thread only."""
 
-    def __init__(self, host: Host, proposer: Proposer, gate: ReadGate) -> None:
+    def __init__(
+        self, host: Host, proposer: Proposer, read_queue: ReadQueue, stopwatch: Stopwatch
+    ) -> None:
         self.host = host
+        self.gate = host.store.databases.gate
         self.proposer = proposer
-        self.gate = gate
-        self.stopwatch = Stopwatch()
-        self.loading = False  # the data are those of no entry
-        self.closed: RaftException | None = None  # why no command can be carried out any more
-        self.postponed: list[Origin] = []  # their reads may run when the data is complete
-        self.reading = False  # read handlers run
+        self.read_queue = read_queue
+        self.stopwatch = stopwatch
+        self.holder: Holder | None = None  # keeps answers back until they are known to be right
+        self.postponed: list[Origin] = []  # their reads run when the data are complete
+        self.reading = False  # read handlers are running
+        self.alone = False  # an admin command is running, and may send commands of its own
+        self._patient_until = 0.0
+
+    def run_alone(self, origin: Origin, row: Row, words: list[Any]) -> Any:
+        """Run an admin command now, at the newest time that this node knows."""
+        self.alone = True
+        try:
+            with self.host.data_lock:
+                self.host.store.begin_read(self.read_queue.clock_ms)
+                return self.stopwatch.run(row, self.host, words, origin)
+        finally:
+            self.alone = False
+
+    def catch_up(self) -> Future:
+        """Done when this node has every write that was acknowledged before, or with an error."""
+        if self.gate.closed is None:
+            return Barrier(self.read_queue.linearizable).future
+        refused = Future()
+        refused.set(self.gate.closed)
+        return refused
+
+    def begin_load(self, now: float) -> None:
+        """The data are incomplete from now on."""
+        self.gate.loading = True
+        self._patient_until = now + PATIENCE_SECONDS
+
+    def sweep(self, now: float) -> None:
+        """Refuse the reads that a load has held up for too long."""
+        if self.postponed and now >= self._patient_until:
+            self.go_on(still_loading())
+
+    def go_on(self, error: RaftException | None = None) -> None:
+        """Let the reads run that a load has held up, or answer them with `error`."""
+        postponed, self.postponed = self.postponed, []
+        refused = ReadGroup("", confirmed=True)  # later reads share their own groups
+        refused.error = error
+        for origin in postponed:
+            for _, row, words in () if error is None else origin.withdraw_reads():
+                origin.queue_read(refused, row, words)
+            origin.wake(self.proposer.dirty)
 
     def read(self, origin: Origin, row: Row, words: list[Any]) -> None:
         """Put a read where it belongs: into the open batch, into this turn's group, or done."""
@@ -62,8 +108,7 @@ class Execution:
             group = self._group_of(origin.level, origin)
         else:
             group.count += 1
-        origin.reads.append((group, row, words))
-        origin.waiting += 1
+        origin.queue_read(group, row, words)
         return group
 
     def _group_of(self, level: Any, origin: Origin) -> ReadGroup:
@@ -97,19 +142,19 @@ class Execution:
         stopwatch.start()
         try:
             with host.data_lock:
-                host.store.begin_read(self.gate.clock_ms)
+                host.store.begin_read(self.read_queue.clock_ms)
                 while reads:
                     group, row, words = reads[0]
                     if not group.confirmed:
                         break
-                    if group.error is None and self.loading:
+                    if group.error is None and self.gate.loading:
                         self.postponed.append(origin)
                         break
                     if warm == 0:
                         warm = warm_reads(host.store.data, reads)
                     warm -= 1
                     if not row.write:
-                        reads.popleft()
+                        origin.pop_read(row)
                         if group.error is None:
                             tally = row.tally
                             is_timed = tally.rest == 0 or stopwatch.is_exact
@@ -154,12 +199,10 @@ class Execution:
         self, origin: Origin, row: Row, words: list[Any], group: ReadGroup | None
     ) -> ReadGroup | None:
         """Let it wait for a round; `group` is what reads of its origin may go on to join."""
-        level = self.gate.linearizable
-        origin.idle_writes += 1
+        level = self.read_queue.linearizable
         if origin.level is level:
             return self.join(origin, row, words, group)
-        origin.reads.append((level.join(origin), row, words))
-        origin.waiting += 1
+        origin.queue_read(level.join(origin), row, words)
         return group
 
     def write_idle(self, origin: Origin, row: Row, words: list[Any]) -> bool:
@@ -187,12 +230,11 @@ class Execution:
         if value is None:
             value = self._look(row, words)
             if value is NotImplemented:
-                if self.closed is None:
+                if self.gate.closed is None:
                     self.proposer.take_waiting(origin)
                     return False
-                value = self.closed
-        origin.reads.popleft()
-        origin.idle_writes -= 1
+                value = self.gate.closed
+        origin.pop_read(row)
         origin.take(value, row)
         return True
 
@@ -201,7 +243,7 @@ class Execution:
         self.reading = True
         try:
             with self.host.data_lock:
-                self.host.store.begin_read(self.gate.clock_ms)
+                self.host.store.begin_read(self.read_queue.clock_ms)
                 self._look(row, words)
         finally:
             self.reading = False

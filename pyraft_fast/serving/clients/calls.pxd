@@ -1,0 +1,17 @@
+from pyraft_fast.serving.replica.reader cimport Reader
+from pyraft_fast.serving.replica.row cimport Row
+from pyraft_fast.worker.gate cimport Caller
+
+
+cdef class Calls:
+    cdef public Reader reader
+    cdef public Py_ssize_t count
+    cdef public object held
+    cdef object _rows
+    cdef object _retry_later
+    cdef Caller _program
+    cdef Caller _resuming
+
+    cdef bint _try(self, call) except -1
+    cdef _queue(self, call, Row row)
+    cdef _write(self, call, offset)

@@ -1,0 +1,165 @@
+"""Commands that the program itself sends, each as if on a connection of its own."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError, RaftException, TryAgain
+from pyraft_fast.future import Future
+from pyraft_fast.limits import CALLS_MAX, LEADERLESS_SECONDS_MAX
+from pyraft_fast.protocol.replies import NIL_ARRAY
+from pyraft_fast.serving.replica.origin import Origin
+from pyraft_fast.serving.replica.reader import Reader
+from pyraft_fast.serving.replica.row import Row
+from pyraft_fast.serving.replica.rows import Rows
+from pyraft_fast.worker.data.copies import handed_out
+from pyraft_fast.worker.gate import WAIT, Caller
+
+NO_ANSWER: Final = object()
+
+
+def crowded_out() -> TryAgain:
+    """The error for a command that finds no room. A client would simply not be read."""
+    return TryAgain(
+        "too many commands of this process wait for their answers; this one was not executed: "
+        "wait for some of them, then try it again"
+    )
+
+
+class Call(Origin):
+    """One in-process command and the future of its answer."""
+
+    __slots__ = ("calls", "future", "offset", "value", "words")
+
+    def __init__(self, words: list[Any], offset: int, future: Future) -> None:
+        super().__init__()
+        self.words = words
+        self.offset = offset
+        self.future = future
+        self.calls: Calls | None = None  # while it counts there
+        self.value: Any = NO_ANSWER
+
+    def deliver(self, value: Any, source: Any) -> None:
+        """Keep the answer until no handler runs, because the future runs the user's callbacks."""
+        self.value = handed_out(value)  # copy it now: the next command may change the data
+
+    def proceed(self) -> None:
+        if self.reads and self.calls is not None:
+            self.calls.reader.run_reads(self)
+        if self.value is not NO_ANSWER:
+            value, self.value = self.value, NO_ANSWER
+            holder = None if self.calls is None else self.calls.reader.holder
+            if holder is None or not holder.hold(self, value):
+                self.finish(value)
+
+    def finish(self, value: Any) -> None:
+        """Give the future its answer, or let it follow the future that the handler returned."""
+        self.value = NO_ANSWER
+        if self.calls is not None:
+            self.calls.count -= 1
+            self.calls = None
+        if isinstance(value, Future):
+            self.future.follow(value, handed_out)
+        else:
+            self.future.set(None if value is NIL_ARRAY else value)
+
+    def release(self, answer: Any) -> None:
+        """Of `holding.Receiver`."""
+        self.finish(answer)
+
+    def lapse(self, error: RaftException) -> None:
+        self.finish(error)
+
+
+class Calls:
+    """Takes calls through the gate, in their order. Loop thread only."""
+
+    def __init__(self, rows: Rows, reader: Reader, retry_later: Callable[[], None]) -> None:
+        self.reader = reader
+        self.count = 0  # of unanswered reads and writes
+        self.held: deque[Call] = deque()  # the gate told them to wait
+        self._rows = rows
+        self._retry_later = retry_later
+        self._program = Caller(LEADERLESS_SECONDS_MAX)
+        self._resuming = Caller()
+        self._resuming.is_resuming = True
+
+    def submit(self, call: Call) -> None:
+        """Run a command of the program."""
+        if self.held:
+            self.retry()
+        else:
+            self._program.deadline = 0.0
+        if self._try(call):
+            return
+        if len(self.held) >= CALLS_MAX:
+            call.finish(crowded_out())
+        else:
+            self.held.append(call)
+            self._retry_later()
+
+    def retry(self) -> None:
+        """Ask the gate again about the calls that wait."""
+        while self.held:
+            call = self.held.popleft()
+            if not self._try(call):
+                self.held.appendleft(call)
+                self._retry_later()
+                return
+
+    def _try(self, call: Call) -> bool:
+        words = call.words
+        row: Any = self._rows.find_at(call.offset, words[0]) if words else None
+        verdict = self.reader.gate.admit(self._program, None if row is None else row.whole, words)
+        if verdict is WAIT:
+            return False
+        if verdict is not None:
+            (self._rows.unknown if row is None else row.tally).refuse(verdict)
+            call.finish(verdict)
+            return True
+        row = row.chosen_by(words)
+        if not (row.write or row.read):
+            call.finish(handed_out(self.reader.run_alone(call, row, words)))
+        elif self.count >= CALLS_MAX:
+            call.finish(crowded_out())
+        else:
+            self._queue(call, row)
+        return True
+
+    def resume(self, call: Call, row: Row) -> None:
+        """Run a read or write on behalf of a command that was admitted before."""
+        verdict = self.reader.gate.admit(self._resuming, row, call.words)
+        if verdict is None:
+            self._queue(call, row)
+        else:
+            call.finish(verdict)
+
+    def _queue(self, call: Call, row: Row) -> None:
+        reader = self.reader
+        if row.write and reader.proposer.full:
+            call.finish(crowded_out())
+            return
+        row.tally.calls += 1
+        call.calls = self
+        self.count += 1
+        if call.level is None:
+            call.level = reader.read_queue.default
+        if not row.write:
+            reader.read(call, row, call.words)
+            call.settle()  # a local read is answered already
+        elif call.offset > 0 or not reader.write_idle(call, row, call.words):
+            self._write(call, row.offset)
+
+    def write_last(self, call: Call) -> None:
+        """Write an entry that completes an admitted command, even while the node stops."""
+        call.calls = self
+        self.count += 1
+        self._write(call, call.offset)
+
+    def _write(self, call: Call, offset: int) -> None:
+        try:
+            self.reader.proposer.write(call, call.words, offset)
+        except CommandError as error:
+            call.finish(error)

@@ -1,0 +1,148 @@
+"""The front of a node: the register of its clients, and the parts that they share."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import resource
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from pyraft_fast.errors import CommandError, RaftException, Uncertain
+from pyraft_fast.limits import CLIENTS_MAX, FILES_KEPT
+from pyraft_fast.serving.clients import subscribing
+from pyraft_fast.serving.clients.calls import Calls
+from pyraft_fast.serving.clients.slow_log import SlowLog
+from pyraft_fast.serving.replica.propose import SWEEP_SECONDS
+from pyraft_fast.serving.replica.reader import Reader
+from pyraft_fast.serving.replica.rows import Rows
+from pyraft_fast.serving.soon import Soon
+
+if TYPE_CHECKING:
+    from pyraft_fast.serving.clients.connection import Connection
+
+logger = logging.getLogger(__name__)
+
+
+class Stats:
+    """Totals since the node started."""
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        """Count from zero again."""
+        self.commands = self.connections = self.rejected = 0
+        self.bytes_in = self.bytes_out = 0
+        self.per_second = 0
+        self._seen = (0.0, 0)
+
+    def second_passed(self, now: float) -> None:
+        """Take the rate since the last call; called about every second."""
+        then, commands = self._seen
+        if now > then > 0:
+            self.per_second = round((self.commands - commands) / (now - then))
+        self._seen = (now, self.commands)
+
+
+class Front:
+    """Loop thread only. `flush_soon` settles the dirty origins at the end of the turn."""
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, rows: Rows, reader: Reader,
+        flush_soon: Callable[[], None],
+    ) -> None:  # fmt: skip
+        self.loop = loop
+        self.flush_soon = flush_soon
+        self.rows, self.reader = rows, reader
+        self.host, self.gate, self.proposer = reader.host, reader.gate, reader.proposer
+        self.retry_later = Soon(loop, self.resume, SWEEP_SECONDS)
+        self.calls = Calls(rows, reader, self.retry_later)
+        self.clients: dict[int, Connection] = {}
+        self.held: dict[Connection, None] = {}  # by the gate, or because the proposer is full
+        self.monitors: dict[Connection, None] = {}
+        self.promised: dict[Any, int] = {}  # keys that waiting clients are taking from
+        self.permissions: Any = None  # `Permissions`
+        self.watching: Any = None  # `Watching`
+        self.stats = Stats()
+        self.slow_log = SlowLog(reader.stopwatch)
+        self.is_parting = False  # the node stops: a refusal also ends its connection
+        self.clock = time.monotonic()  # advances once a second
+        self._ids = 0
+        self.limit_clients(CLIENTS_MAX)
+
+    def limit_clients(self, count: int) -> None:
+        """Accept so many clients, as far as the limit of open files allows."""
+        files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+        self.clients_max = min(count, max(1, files_max - FILES_KEPT))
+
+    def second_passed(self, idle_seconds_max: int) -> None:
+        """Advance the clock, and close clients that were silent for that long (0: none)."""
+        self.clock = time.monotonic()
+        self.stats.second_passed(self.clock)
+        since = self.clock - idle_seconds_max - 1  # `seen` may be a second too early
+        for client in list(self.clients.values()) if idle_seconds_max else ():
+            is_busy = client.waiting or client.owed or client.held or subscribing.find(client)
+            if client.seen < since and not is_busy:
+                client.close()
+                client.flush()
+
+    def register(self, connection: Connection) -> RaftException | None:
+        """Add a new client, or return the error to close it with."""
+        self.stats.connections += 1
+        if len(self.clients) >= self.clients_max:
+            self.stats.rejected += 1
+            if self.stats.rejected == 1:
+                logger.warning(
+                    "more than %s clients: others are refused; see --maxclients and the limit of "
+                    "open files (ulimit -n)", self.clients_max,
+                )  # fmt: skip
+            return CommandError("max number of clients reached")
+        self._ids += 1
+        connection.id = self._ids
+        connection.born = connection.seen = self.clock
+        self.clients[connection.id] = connection
+        refusal: RaftException | None = self.permissions.begin(connection)
+        return refusal
+
+    def forget(self, connection: Connection) -> None:
+        """A client is gone."""
+        subscribing.end(connection)
+        self.clients.pop(connection.id, None)
+        self.monitors.pop(connection, None)
+        self.held.pop(connection, None)
+
+    def resume(self) -> None:
+        """Let the connections and calls that were held try again."""
+        held, self.held = self.held, {}
+        for connection in held:
+            connection.wake(self.proposer.dirty)
+        if self.calls.held:
+            self.loop.call_soon(self.calls.retry)
+        self.flush_soon()
+
+    def halt(self) -> None:
+        """The data are wrong, so no answer that came from them may leave."""
+        error = Uncertain("the node stops, since its data are not the majority's")
+        for origin in [*self.proposer.dirty, *self.clients.values()]:
+            origin.lapse(error)
+
+    def is_answered(self) -> bool:
+        """Whether every command that has arrived has its answer."""
+        busy = (one.waiting or one.owed or one.held or one.full for one in self.clients.values())
+        return not (self.calls.count or self.calls.held or any(busy))
+
+    def close_clients(self) -> None:
+        """Say goodbye; what was answered is written out before."""
+        for client in list(self.clients.values()):
+            client.close()
+            client.flush()
+            if client.transport is not None:
+                client.transport.close()
+
+    def forsake_clients(self) -> None:
+        """In a forked child: close its copies of their sockets, without a word to them."""
+        for client in self.clients.values():
+            if client.transport is not None:
+                client.transport.get_extra_info("socket").close()

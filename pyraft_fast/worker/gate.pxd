@@ -1,0 +1,35 @@
+cdef class Signature:
+    cdef public str name
+    cdef public Py_ssize_t least
+    cdef public Py_ssize_t most
+    cdef public bint write
+    cdef public bint read
+    cdef public bint needs_data
+    cdef public bint before_auth
+    cdef public object refusal
+    cdef public object grows
+    cdef public object carried
+
+
+cdef class Caller:
+    cdef public double wait_seconds
+    cdef public bint is_nested
+    cdef public bint is_client
+    cdef public bint is_authenticated
+    cdef public bint is_restricted
+    cdef public bint is_queueing
+    cdef public bint is_resuming
+    cdef public bint reads_locally
+    cdef public double deadline
+
+
+cdef class Gate:
+    cdef public object clock
+    cdef public object startup
+    cdef public object closed
+    cdef public bint loading
+    cdef public bint is_full
+    cdef public double paused_until
+    cdef public bint pauses_all
+
+    cpdef admit(self, Caller caller, Signature command, words)

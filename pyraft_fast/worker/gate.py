@@ -1,0 +1,168 @@
+"""The gate: the one place that decides whether a command may run now.
+
+Every command passes `Gate.admit`, whether a client, a transaction, a script, a handler or the
+program sends it. The senders differ only in their `Caller`.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Any, Final, Protocol
+
+from pyraft_fast.errors import Loading, NoAuth, OutOfMemory, RaftException
+from pyraft_fast.worker.table import unknown_command
+from pyraft_fast.worker.words import Words, arity_error
+
+WAIT: Final = object()  # the verdict "ask again later"
+LOADING_WAIT_SECONDS: Final = 0.5  # a short load goes unnoticed; in a long one, clients move on
+
+
+class Signature:
+    """The facts about a command that the gate checks. `least` and `most` include the name."""
+
+    def __init__(self, name: str, least: int, most: int) -> None:
+        self.name = name
+        self.least = least
+        self.most = most
+        self.write = self.read = False
+        self.needs_data = False  # although it is neither, like SUBSCRIBE
+        self.before_auth = False
+        self.refusal: RaftException | None = None  # for example, some nodes lack the command
+        self.grows: Callable[[Words], bool] | None = None  # whether it may take more memory
+        # Finds the command that this one carries. It may raise RaftException.
+        self.carried: Callable[[Words], tuple[Signature | None, Words]] | None = None
+
+
+class Caller:
+    """The facts about a sender that the gate checks. The defaults describe the program itself."""
+
+    def __init__(self, wait_seconds: float = 0.0, is_nested: bool = False) -> None:
+        self.wait_seconds = wait_seconds  # for data that are loading
+        self.is_nested = is_nested  # a script or handler, whose own command is already running
+        self.is_client = False
+        self.is_authenticated = True
+        self.is_restricted = False  # then `denial` is asked
+        self.is_queueing = False  # between MULTI and EXEC
+        self.is_resuming = False  # its command was admitted before, and has waited for a key
+        self.reads_locally = False  # its read level needs no other node
+        self.deadline = 0.0  # of its current wait; the caller resets it for each new request
+
+    def malformed(self, command: Signature | None, words: Words) -> RaftException:
+        """The error for an unknown command, or for the wrong number of words."""
+        return unknown_command(words or [""]) if command is None else arity_error(command.name)
+
+    def denial(self, command: Signature, words: Words) -> RaftException | None:
+        """The error for a command that a restricted caller may not run."""
+        return None
+
+
+class Startup(Protocol):
+    """The rules for clients while the node's users may be out of date."""
+
+    def allows(self, words: Words, is_local_read: bool) -> bool:
+        """Whether a command that needs no other node may run."""
+
+    def refusal(self) -> tuple[RaftException, float]:
+        """The error for all other commands, and how many seconds they wait before they get it."""
+
+
+class Gate:
+    """The state of a node that commands depend on. Only the serving loop changes it."""
+
+    def __init__(self) -> None:
+        self.reset(time.monotonic)
+
+    def reset(self, clock: Callable[[], float]) -> None:
+        """Begin with no obstacle, as a node does at each start."""
+        self.clock = clock
+        self.startup: Startup | None = None
+        self.closed: RaftException | None = None  # the node stops, or has left the cluster
+        self.loading = False  # the data are incomplete
+        self.is_full = False  # `maxmemory` is reached
+        self.paused_until = 0.0  # by CLIENT PAUSE
+        self.pauses_all = False  # and not only writes
+
+    def admit(self, caller: Caller, command: Signature | None, words: Any) -> Any:
+        """Return None if the command may run now, WAIT, or the error that refuses it.
+
+        `command` is None for an unknown name. A refused command has had no effect.
+        """
+        if self.startup is not None and caller.is_client:
+            verdict = self._check_startup(self.startup, caller, command, words)
+            if verdict is not None:
+                return verdict
+        if not caller.is_authenticated and (command is None or not command.before_auth):
+            return NoAuth("Authentication required.")
+        if command is None or not command.least <= len(words) <= command.most:
+            return caller.malformed(command, words)
+        if command.refusal is not None:
+            return command.refusal
+        if command.carried is not None:
+            try:
+                command, words = command.carried(words)
+            except RaftException as error:
+                return error
+            return self.admit(caller, command, words)
+        if caller.is_restricted:
+            verdict = caller.denial(command, words)
+            if verdict is not None:
+                return verdict
+        # A script in the log runs on every node. If node 2 refused its SET for lack of memory
+        # and node 1 did not, their data would differ. So one node's state counts only below.
+        if caller.is_nested:
+            return None
+        if not caller.is_queueing:  # EXEC brings each command here again
+            if command.write or command.read or command.needs_data:
+                if self.closed is not None:
+                    return self.closed
+                if self.loading:
+                    return self._wait(caller, still_loading(), caller.wait_seconds)
+            if self.paused_until and caller.is_client and self._is_paused(command, words):
+                return WAIT
+        if self.is_full and not caller.is_resuming and _may_grow(command, words):
+            return out_of_memory()
+        return None
+
+    def unavailable(self) -> RaftException | None:
+        """The reason why no command can use the data now, if there is one."""
+        return self.closed or (still_loading() if self.loading else None)
+
+    def _check_startup(
+        self, startup: Startup, caller: Caller, command: Signature | None, words: Words
+    ) -> Any:
+        is_read = command is not None and command.read
+        needs_cluster = command is None or command.write or (is_read and not caller.reads_locally)
+        if not needs_cluster and startup.allows(words, is_read):
+            return None
+        return self.closed or self._wait(caller, *startup.refusal())
+
+    def _wait(self, caller: Caller, error: RaftException, seconds: float) -> Any:
+        now = self.clock()
+        if not caller.deadline:
+            caller.deadline = now + seconds
+        return WAIT if now < caller.deadline else error
+
+    def _is_paused(self, command: Signature, words: Words) -> bool:
+        if self.clock() >= self.paused_until or self.closed is not None:
+            self.paused_until = 0.0
+            return False
+        is_unpause = command.name == "client" and words[1].lower() == "unpause"
+        return command.write or (self.pauses_all and not (is_unpause or command.before_auth))
+
+
+def _may_grow(command: Signature, words: Words) -> bool:
+    try:
+        return command.grows is not None and command.grows(words)
+    except RaftException:
+        return False  # its handler will say what is wrong with the words
+
+
+def still_loading() -> Loading:
+    """The error for a command that needs the data before they are complete."""
+    return Loading("the node is loading the data; try again soon")
+
+
+def out_of_memory() -> OutOfMemory:
+    """Redis' error for a command that may need more memory than is left."""
+    return OutOfMemory("command not allowed when used memory > 'maxmemory'.")
