@@ -124,6 +124,12 @@ class Gate:
             return out_of_memory()
         return None
 
+    def pause(self, seconds: float, pauses_all: bool) -> None:
+        """Hold clients' writes, or all their commands. A pause in force is never weakened."""
+        now = self.clock()
+        self.pauses_all = pauses_all or (self.pauses_all and now < self.paused_until)
+        self.paused_until = max(self.paused_until, now + seconds)
+
     def unavailable(self) -> RaftException | None:
         """The reason why no command can use the data now, if there is one."""
         return self.closed or (still_loading() if self.loading else None)

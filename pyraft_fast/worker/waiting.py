@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, Final, TypeVar
 
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY
 from pyraft_fast.worker.marks import GiveBack, mark, marks_of
@@ -26,6 +26,12 @@ Own = Callable[[Any, Any], Any]
 Room = Callable[[Any, Any], int]
 HandlerT = TypeVar("HandlerT", bound=Own)
 SECONDS_MAX: Final = 2**63 / 1000
+
+
+class Unblocked(RaftException):
+    """Ends a wait from outside: CLIENT UNBLOCK id ERROR, or the stream is gone."""
+
+    code = "UNBLOCKED"
 
 
 class Wait:
@@ -39,7 +45,7 @@ class Wait:
     are what runs again, if not the command as it was.
     """
 
-    __slots__ = ("keys", "otherwise", "room", "seconds", "share", "takes", "words")
+    __slots__ = ("keys", "otherwise", "revise", "room", "seconds", "share", "takes", "words")
 
     def __init__(
         self,
@@ -58,6 +64,9 @@ class Wait:
         self.room = room or (elements if takes else anything)
         self.share = share
         self.words = words
+        # Before the command runs again, `revise(words, look)` may change its words or raise its
+        # answer. `look(key)` is the key's value now. None as a result means "keep waiting".
+        self.revise: Callable[[Any, Callable[[Any], Any]], Any] | None = None
 
 
 class Look(Future):

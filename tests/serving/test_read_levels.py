@@ -115,7 +115,8 @@ def test_a_connection_shows_and_chooses_its_level(tmp_path: Path) -> None:
         assert client.ask("client consistency local", "CLIENT CONSISTENCY") == ["OK", "local"]
         with node.client() as other:
             assert consistency(other) == "max-age 200"
-        assert "consistency=local" in client.ask("CLIENT INFO")
+        assert "consistency=local" in client.ask("CLIENT LIST")
+        assert "consistency" not in client.ask("CLIENT INFO")  # go-redis rejects unknown fields
         assert client.ask("RESET", "CLIENT CONSISTENCY") == ["RESET", "max-age 200"]
 
 

@@ -46,8 +46,6 @@ ECHO|ECHO a b|PING a b|WAIT|WAIT x y|WAIT 0 -1|ROLE x|RESET x|SCAN x|SCAN 0 x|SC
 """
 LINES = [line for row in SAME.split("\n") for line in row.split("|") if line]
 REFUSED = {
-    "CLIENT PAUSE 10": "-ERR CLIENT PAUSE is not supported: ",
-    "CLIENT PAUSE 10 WRITE": "-ERR CLIENT PAUSE is not supported: ",
     "DEBUG SLEEP 0": "-ERR DEBUG command not allowed",
 }
 

@@ -23,7 +23,6 @@ from pyraft_fast.serving.clients import (
     tracking_commands,
     transactions,
 )
-from pyraft_fast.serving.clients.parked import Unblocked
 from pyraft_fast.serving.clients.transactions import Transaction
 from pyraft_fast.serving.replica.row import NOWHERE
 from pyraft_fast.worker import base_worker
@@ -32,6 +31,7 @@ from pyraft_fast.worker.admin.info import REDIS_VERSION
 from pyraft_fast.worker.admin.passwords import authenticate, greet, is_plain, valid_name
 from pyraft_fast.worker.data.databases import database_at
 from pyraft_fast.worker.records import ANY, Commands
+from pyraft_fast.worker.waiting import Unblocked
 from pyraft_fast.worker.words import integer
 
 if TYPE_CHECKING:
@@ -204,11 +204,6 @@ def unwatch(connection: Connection, words: Words) -> Any:
     return OK
 
 
-def ok(connection: Connection, words: Words) -> Any:
-    """OK, for what needs no doing here."""
-    return OK
-
-
 # CLIENT and its subcommands
 
 
@@ -280,13 +275,12 @@ def describe(connection: Connection) -> str:
         f"multi={queued} omem={len(connection.out)} "
         f"cmd={connection.last_command or 'NULL'} user={connection.caller.user.name} "
         f"redir={tracking_commands.client_getredir(connection, [])} resp={connection.proto} "
-        f"lib-name={connection.lib_name} lib-ver={connection.lib_ver} "
-        f"consistency={connection.level.wanted}"
+        f"lib-name={connection.lib_name} lib-ver={connection.lib_ver}"
     )
 
 
 def client_info(connection: Connection, words: Words) -> Any:
-    """CLIENT INFO: this connection as CLIENT LIST shows it."""
+    """CLIENT INFO has only Redis' own fields, because go-redis rejects any other."""
     return Verbatim(describe(connection) + "\n")
 
 
@@ -304,7 +298,7 @@ def client_list(connection: Connection, words: Words) -> Any:
             chosen = [one for one in chosen if type_of(one) == wanted]
         else:
             raise CommandError("syntax error")
-    lines = {one: describe(one) + "\n" for one in dict.fromkeys(chosen)}  # may be named often
+    lines = {one: f"{describe(one)} consistency={one.level.wanted}\n" for one in set(chosen)}
     return Verbatim("".join(lines[one] for one in chosen))
 
 
@@ -396,12 +390,21 @@ def client_on_off(connection: Connection, words: Words) -> Any:
 
 
 def client_pause(connection: Connection, words: Words) -> Any:
-    """CLIENT PAUSE milliseconds [WRITE|ALL]: not here."""
-    if integer(words[2], "timeout is not an integer or out of range") < 0:
+    """CLIENT PAUSE milliseconds [WRITE|ALL]: hold the commands of this node's clients."""
+    pause_ms = integer(words[2], "timeout is not an integer or out of range")
+    if pause_ms < 0:
         raise CommandError("timeout is negative")
     if len(words) == 4 and words[3].upper() not in ("WRITE", "ALL"):
         raise CommandError("CLIENT PAUSE mode must be WRITE or ALL")
-    raise CommandError("CLIENT PAUSE is not supported: a node does not hold its clients up")
+    connection.front.gate.pause(pause_ms / 1000, words[-1].upper() != "WRITE")
+    return OK
+
+
+def client_unpause(connection: Connection, words: Words) -> Any:
+    """CLIENT UNPAUSE."""
+    connection.front.gate.paused_until = 0.0
+    connection.front.resume()
+    return OK
 
 
 def client_unblock(connection: Connection, words: Words) -> Any:
@@ -457,7 +460,7 @@ CLIENT_COMMANDS: Final[dict[str, tuple[Function, int, int]]] = {
     "no-evict": (client_on_off, 3, 3),
     "no-touch": (client_on_off, 3, 3),
     "pause": (client_pause, 3, 4),
-    "unpause": (ok, 2, 2),
+    "unpause": (client_unpause, 2, 2),
     "unblock": (client_unblock, 3, 4),
     "tracking": (tracking_commands.client_tracking, 3, -1),
     "trackinginfo": (tracking_commands.client_trackinginfo, 2, 2),
@@ -476,10 +479,12 @@ CLIENT_HELP: Final = (
     "    Show this connection, or all.",
     "KILL <ip:port> | <option> <value> ...",
     "    Close connections; options are ID, ADDR, TYPE, USER and SKIPME.",
-    "NO-EVICT, NO-TOUCH <ON | OFF>, UNPAUSE",
-    "    Accepted; no client is ever evicted or paused here.",
+    "NO-EVICT, NO-TOUCH <ON | OFF>",
+    "    Accepted; no client is ever evicted here.",
+    "PAUSE <milliseconds> [WRITE | ALL], UNPAUSE",
+    "    Hold the commands of this node's clients, or let them go on.",
     "UNBLOCK <id> [TIMEOUT | ERROR]",
-    "    Let a client go on that waits; PAUSE is refused.",
+    "    End the wait of a blocked client.",
     "TRACKING <ON | OFF> [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]",
     "    Be told when keys change that this connection has read.",
     "CACHING <YES | NO>, TRACKINGINFO, GETREDIR",

@@ -60,6 +60,8 @@ class Door:
         called = {str(words[0]).lower(), "|".join(map(str, words[:2])).lower()}
         if self._shard.role.serving:
             return self._has_copy and bool(called & HARMLESS)
+        if not self._has_copy:  # it has yet to meet its cluster
+            return bool(called & HARMLESS)
         return is_local_read or bool(called & LOCAL)
 
     def refusal(self) -> tuple[RaftException, float]:

@@ -4,14 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
-
-
-class Unblocked(RaftException):
-    """For a caller that somebody told to go on: CLIENT UNBLOCK id ERROR."""
-
-    code = "UNBLOCKED"
 
 
 class Parked(Future):

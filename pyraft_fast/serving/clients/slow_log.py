@@ -10,6 +10,7 @@ from pyraft_fast.serving.clients.shown import shortened
 from pyraft_fast.serving.replica.timing import NEVER_NS, Stopwatch
 from pyraft_fast.settings import Settings
 
+NO_PEER: Final = "0.0.0.0:0"  # Jedis parses the address of every entry
 WORDS_MAX: Final = 32
 LENGTH_MAX: Final = 128  # of a word
 SECONDS_KEPT: Final = 160  # that had something to tell
@@ -56,11 +57,12 @@ class SlowLog:
     def _note(self, took_ns: int, words: Any, origin: Any) -> None:
         now = int(time.time())
         if took_ns >= self._log_ns:
+            client = getattr(origin, "connection", origin)  # of a transaction
             self.commands.append(
                 Slow(
                     self._count, now, took_ns // NS_PER_US,
                     shortened(words, WORDS_MAX, LENGTH_MAX),
-                    getattr(origin, "peer", ""), getattr(origin, "name", ""),
+                    getattr(client, "peer", NO_PEER), getattr(client, "name", ""),
                 )
             )  # fmt: skip
             self._count += 1

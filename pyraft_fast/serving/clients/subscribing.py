@@ -170,23 +170,27 @@ def unsubscribe(connection: Connection, words: Words) -> Any:
     verb = words[0].lower()
     kind = verb.removesuffix("unsubscribe")
     subscriber = find(connection) or Subscriber(connection)
-    names: list[str | None] = [*(words[1:] or subscriber.names[kind])]
-    out = bytearray()
-    for name in names or [None]:
-        if name is not None:
-            _leave(subscriber, kind, name)
-        encode_into(out, Push([verb, name, subscriber.count(kind)]), connection.proto)
+    names, left = words[1:] or list(subscriber.names[kind]), subscriber.count(kind)
+    gone = _leave(subscriber, kind, names)
+    out, reply, proto = bytearray(), Push([verb, None, left]), connection.proto
+    for name in names:
+        if name in gone:
+            del gone[name]
+            reply[2] -= 1
+        reply[1] = name
+        encode_into(out, reply, proto)
     limit(connection)
-    return {"bypass": out}
+    return {"bypass": out} if names else reply
 
 
-def _leave(subscriber: Subscriber, kind: str, name: str) -> None:
-    if name in subscriber.names[kind]:
-        channels = channels_of(subscriber.connection)
-        del subscriber.names[kind][name]
-        channels.leave(subscriber.connection, kind, name)
-        if not any(subscriber.names.values()):
-            del channels.clients[subscriber.connection]
+def _leave(subscriber: Subscriber, kind: str, names: list[str]) -> dict[str, None]:
+    """End subscriptions; returns those that existed."""
+    own, channels = subscriber.names[kind], channels_of(subscriber.connection)
+    gone = {name: own.pop(name) for name in names if name in own}
+    channels.leave(subscriber.connection, kind, gone)
+    if not any(subscriber.names.values()):
+        channels.clients.pop(subscriber.connection, None)
+    return gone
 
 
 def end(connection: Connection) -> None:
@@ -196,8 +200,7 @@ def end(connection: Connection) -> None:
     subscriber = find(connection)
     if subscriber is not None:
         for kind in KINDS:
-            for name in list(subscriber.names[kind]):
-                _leave(subscriber, kind, name)
+            _leave(subscriber, kind, list(subscriber.names[kind]))
         limit(connection)
 
 

@@ -5,7 +5,7 @@ the two: what a later entry touches is told behind the answer that it makes old.
 have missed entries, or cannot get any, its clients are told to forget everything.
 
 Each key is told once, as in Redis; who reads it again is told again. Clients with BCAST hear of all
-keys that begin as they said.
+keys with their prefixes.
 """
 
 from __future__ import annotations
@@ -122,10 +122,13 @@ class Tracked:
             connection.hear(message)
 
 
-class Tracking:
+class Tracking(Origin):
     """The clients of a node that track, and the keys that they may have. Loop thread only."""
 
-    def __init__(self, applier: Applier, switched: Callable[[], None]) -> None:
+    def __init__(self, front: Any, applier: Applier, switched: Callable[[], None]) -> None:
+        super().__init__()
+        self._front = front
+        self._changed: dict[Any, Any] = {}  # keys to broadcast, each with its only writer, if any
         self.clients: dict[Connection, Tracked] = {}
         self._applier = applier
         self._switched = switched
@@ -192,11 +195,25 @@ class Tracking:
         for key in keys:
             if key in self._readers:
                 self._tell_readers(key, by_command)
+        if self._broadcast:
+            author, changed = self._applier.author() if by_command else None, self._changed
+            for key in keys:
+                if changed.setdefault(key, author) is not author:
+                    changed[key] = None
+            if not self.dirty:
+                self.wake(self._front.proposer.dirty)
+
+    def proceed(self) -> None:
+        """Broadcast the changes of this turn, in one message for each prefix, as Redis does."""
+        changed, self._changed = self._changed, {}
         for prefix, clients in self._broadcast.items():
-            found = [key for key in keys if str(key).startswith(prefix)]
-            for client in clients if found else ():
-                if not (by_command and self._is_own(client)):
-                    client.tell(found)
+            found = [key for key in changed if not prefix or str(key).startswith(prefix)]
+            for client in clients:
+                keys = found
+                if NOLOOP in client.modes:
+                    keys = [key for key in found if changed[key] is not client.connection]
+                if keys:
+                    client.tell(keys)
 
     def _tell_readers(self, key: Any, by_command: bool) -> None:
         readers = self._readers.pop(key)
@@ -217,6 +234,7 @@ class Tracking:
     def forget(self) -> None:
         """Tell all clients to forget everything: nobody knows what has changed."""
         self._readers.clear()
+        self._changed.clear()
         self._size = 0
         for client in list(self.clients.values()):
             client.tell(None)

@@ -13,15 +13,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections import deque
 from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from pyraft_fast.errors import SURELY_NOT, RaftException
+from pyraft_fast.errors import SURELY_NOT, RaftException, WrongType
 from pyraft_fast.future import Future
 from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.clients.parked import Parked
 from pyraft_fast.serving.replica.reader import IDLE_SCORE_MIN
+from pyraft_fast.serving.replica.rows import is_ours
 from pyraft_fast.worker.data.databases import database_at
 from pyraft_fast.worker.waiting import Wait, give_back_of
 
@@ -34,6 +36,7 @@ Keys: TypeAlias = Mapping[int, Iterable[Any]]  # by database
 # Who waits for a key, longest first: those who take from the same elements together (`Wait.share`),
 # and under None those who only look.
 Queues: TypeAlias = "dict[tuple[Any] | None, dict[Waiter, None]]"
+STARTS_PER_TURN: Final = 32  # so that other clients are served while thousands begin to wait
 AGAIN_SECONDS: Final = 0.1  # after an attempt that surely did not happen
 
 
@@ -41,19 +44,9 @@ class Waiter(Parked):
     """A caller that waits, and the answer it gets."""
 
     __slots__ = (
-        "born",
-        "database",
-        "has_missed",
-        "is_trying",
-        "keys",
-        "last_word",
-        "offset",
-        "otherwise",
-        "row",
-        "timer",
-        "wait",
+        "born", "database", "has_missed", "is_trying", "keys", "last_word", "row", "timer", "wait",
         "waits",
-    )
+    )  # fmt: skip
 
     def __init__(self, waits: Waits, row: Row, words: Any, offset: int, now: float) -> None:
         super().__init__(words, offset)
@@ -81,9 +74,10 @@ class Waiter(Parked):
 class Attempt(Call):
     """One run of a waiter's command."""
 
-    __slots__ = ("waiter",)
+    __slots__ = ("promised", "waiter")
 
     waiter: Waiter
+    promised: tuple[Any, ...]  # its keys in `Front.promised`
 
     def deliver(self, value: Any, source: Any) -> None:
         """Of Origin: at the place of the command, before later entries can pass unnoticed."""
@@ -101,6 +95,8 @@ class Waits:
         # Who waits for each key, by database. Stores look here whether a key counts.
         self._queues: dict[int, dict[Any, Queues]] = {}
         self.waiters: dict[Waiter, None] = {}
+        self._new: deque[Waiter] = deque()  # their first attempt is yet to start
+        self._starts = 0  # in this turn
 
     def count_parked(self) -> int:
         """How many surely have a place in the queue of a key: their command has found nothing."""
@@ -111,25 +107,63 @@ class Waits:
         waiter = Waiter(self, row, words, offset, self._loop.time())
         self.waiters[waiter] = None
         self._queues.setdefault(waiter.database, {})  # looked at from here on
-        row.idle_score = IDLE_SCORE_MIN  # where there seems to be nothing, the log is not asked
-        self._front.reader.look_once(row, words)
-        self._try(waiter)
+        self._new.append(waiter)
+        self._start_some()
         return waiter
+
+    def _start_some(self) -> None:
+        while self._new and self._starts < STARTS_PER_TURN:
+            if not self._starts:
+                self._loop.call_soon(self._next_turn)
+            self._starts += 1
+            waiter = self._new.popleft()
+            waiter.row.idle_score = IDLE_SCORE_MIN  # if there seems to be nothing, skip the log
+            self._front.reader.look_once(waiter.row, waiter.cmd)
+            self._try(waiter)
+
+    def _next_turn(self) -> None:
+        self._starts = 0
+        self._start_some()
+
+    def _words(self, waiter: Waiter) -> Any:
+        """The words of the next attempt; None if there is nothing to try."""
+        revise = None if waiter.wait is None else waiter.wait.revise
+        # A program's handler may pass on the `Wait` of one of ours, but has words of its own.
+        if revise is None or self._front.gate.loading or not is_ours(waiter.row.function):
+            return list(waiter.cmd)
+        try:
+            return revise(list(waiter.cmd), self._store(waiter.database).data.get)
+        except RaftException as error:
+            self.end(waiter, error)
+            return None
 
     def _try(self, waiter: Waiter) -> None:
         if waiter.is_trying or waiter.done():
             waiter.has_missed = True
             return
+        words = self._words(waiter)
+        if words is None:
+            return
         waiter.is_trying = True
+        attempt = Attempt(words, waiter.worker_offset, Future(words))
+        attempt.waiter, attempt.promised = waiter, ()
         if waiter.wait is not None and waiter.wait.takes:
             waiter.row.idle_score = 0  # there is something now
-        attempt = Attempt(list(waiter.cmd), waiter.worker_offset, Future(waiter.cmd))
-        attempt.waiter = waiter
-        attempt.future.add_done_callback(lambda done: self._tried(waiter, done.value))
+            attempt.promised = waiter.keys
+            for key in waiter.keys:
+                self._front.promised[key] = self._front.promised.get(key, 0) + 1
+        attempt.future.add_done_callback(lambda done: self._tried(attempt, done.value))
         self._front.calls.resume(attempt, waiter.row)
 
-    def _tried(self, waiter: Waiter, value: Any) -> None:
+    def _tried(self, attempt: Attempt, value: Any) -> None:
+        waiter, promised = attempt.waiter, self._front.promised
         waiter.is_trying = False
+        for key in attempt.promised:
+            promised[key] -= 1
+            if not promised[key]:
+                del promised[key]
+        if isinstance(value, WrongType) and self._words(waiter) != attempt.words:
+            value, waiter.has_missed = waiter.wait, True  # a key changed its type on the way
         if isinstance(value, Wait) and waiter.last_word is not None:
             self.end(waiter, waiter.last_word)
             return
@@ -238,13 +272,16 @@ class Waits:
             if key not in queues:
                 continue
             value = self._store(database).data.get(key)
-            for group, queue in queues[key].items():
+            for group, queue in list(queues[key].items()):
                 if group is None:
                     chosen = [waiter for waiter in queue if _room(waiter, key, value) > 0]
                 else:  # however many wait, as many as may find something
                     chosen = list(islice(queue, max(0, _room(next(iter(queue)), key, value))))
                 for waiter in chosen:
-                    self._loop.call_soon(self._try, waiter)
+                    if group is not None and waiter.row.write:
+                        self._try(waiter)  # ahead of whatever the pushing client sends next
+                    else:
+                        self._loop.call_soon(self._try, waiter)
 
     def all_touched(self) -> None:
         """The data came from elsewhere: nobody knows what has changed."""

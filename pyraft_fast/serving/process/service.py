@@ -34,6 +34,7 @@ from pyraft_fast.serving.replica.row import UNLIMITED, Row, fail
 from pyraft_fast.serving.replica.shard import Shard, Spawn
 from pyraft_fast.settings import Settings
 from pyraft_fast.worker.acl.users import LEVEL as USERS_LEVEL
+from pyraft_fast.worker.admin import shared_settings
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
 
 STATUS_SECONDS: Final = 1.0
@@ -64,14 +65,12 @@ class Service:
         front.watching = Watching(front, shard)
         stranger = partial(refuse_stranger, settings)
         front.permissions = Permissions(front, self.door, shard.applier, stranger)
-        users, channels, changes = (
-            host.store.databases.users,
-            host.store.channels,
-            host.store.changes,
-        )
+        store = host.store
+        users, channels, changes = store.databases.users, store.channels, store.changes
         users.propose, users.catch_up = partial(self.propose, USERS_LEVEL), shard.reader.catch_up
         channels.courier = Herald(front, shard.applier)
-        changes.tracking = Tracking(shard.applier, changes.switched)
+        changes.tracking = Tracking(front, shard.applier, changes.switched)
+        changes.share = self._share
         self.switching = Switching(channels, host.nid, settings.sentinel_name)
         self._is_removed = False
         self.status: dict[str, Any] = {}
@@ -190,6 +189,13 @@ class Service:
         row.refusal = self.shard.gate.unavailable() or self.shard.versions.need(level, words[0])
         self.front.calls.resume(call, row)
         return call.future
+
+    def _share(self, values: dict[str, str]) -> Future | None:
+        """Change settings on all nodes. None: for now they can be changed only on this one."""
+        shard, level = self.shard, shared_settings.LEVEL
+        if not (shard.reader.alone and shard.is_current) or shard.versions.need(level, "config"):
+            return None
+        return self.propose(level, [shared_settings.SHARE, values])
 
     # Every second
 

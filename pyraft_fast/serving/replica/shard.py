@@ -47,8 +47,11 @@ from pyraft_fast.serving.upgrades.agreeing import Program
 from pyraft_fast.serving.upgrades.standstill import Unable
 from pyraft_fast.serving.upgrades.versions import VersionOwner, Versions
 from pyraft_fast.settings import Settings
+from pyraft_fast.worker.admin import shared_settings
 from pyraft_fast.worker.commands.once import Once
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
+from pyraft_fast.worker.notifications.census import LEVEL as CENSUS_LEVEL
+from pyraft_fast.worker.notifications.census import Census
 from pyraft_fast.worker.records import Commands
 
 logger = logging.getLogger(__name__)
@@ -121,6 +124,8 @@ class Shard(VersionOwner):
         evicting = Evicting(host.store, self.proposer, self.versions.need, time.time_ns())
         self.memory = Memory(host, loop, settings, evicting, self.versions)
         self.saving = Saving(loop, settings, host.store, self.rows, self.applier, self)
+        self.census = Census(loop, host.store.channels, self._census_peers, self.send_note)
+        host.store.channels.census = self.census
         self.requests = Requests(loop, self.arm)
         self.restarts = Restarts(loop, self._start_consensus)
         self.recent: deque[tuple[float, str]] = deque(maxlen=RECENT_MAX)  # (epoch, what happened)
@@ -164,8 +169,13 @@ class Shard(VersionOwner):
 
     def _heard(self, nid: str, note: bytes) -> None:
         """A note of another node's serving side."""
-        if not self.versions.heard(nid, note):
+        if not (self.versions.heard(nid, note) or self.census.heard(nid, note)):
             self.guard.heard(nid, note)
+
+    def _census_peers(self) -> list[str]:
+        """None inside a transaction or a handler, which cannot wait for answers."""
+        is_nested = self.applier.applying or self.reader.reading
+        return [] if is_nested else self.versions.reachable(CENSUS_LEVEL)
 
     def send_note(self, nid: str, note: bytes) -> None:
         """Send a note to the serving side of node `nid`, or of all nodes. It may be lost."""
@@ -534,6 +544,7 @@ class Shard(VersionOwner):
         self.standstill.end()
         self._owner.waits.all_touched()
         self._replaced()
+        shared_settings.adopt(self.host)
         self.note(f"loaded the snapshot of entry {self.applier.index}")
         self.saving.loaded()
         self.update_loading()

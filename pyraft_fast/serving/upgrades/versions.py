@@ -33,6 +33,7 @@ from pyraft_fast.storage.small import read_small, write_small
 from pyraft_fast.worker.acl.users import DELETE as DELETE_USERS
 from pyraft_fast.worker.acl.users import SET as SET_USER
 from pyraft_fast.worker.acl.users import do_change as do_change_users
+from pyraft_fast.worker.admin.shared_settings import SHARE, do_share
 from pyraft_fast.worker.data.agreement import (
     AGREE,
     LEVEL,
@@ -527,6 +528,7 @@ SYSTEM: Final[dict[str, Function]] = {
     UNWATCH: do_unwatch,
     EXEC: do_exec,
     COUNT: do_count,
+    SHARE: do_share,
     SET_USER: do_change_users,
     DELETE_USERS: do_change_users,
 }

@@ -7,10 +7,12 @@ from copy import copy
 from typing import Any, Final
 
 from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Map, Status
 from pyraft_fast.security.files import check_files
 from pyraft_fast.settings import SETTINGS, Setting, Settings
 from pyraft_fast.worker.admin.parameters import ALIASES, PARAMETERS, Parameter
+from pyraft_fast.worker.admin.shared_settings import SHARED
 from pyraft_fast.worker.records import Commands
 from pyraft_fast.worker.words import (
     Words,
@@ -68,7 +70,7 @@ def _get(node: Any, patterns: Words) -> Map:
     return Map(found)
 
 
-def _set(node: Any, words: Words) -> bool:
+def _set(node: Any, words: Words) -> Any:
     if len(words) % 2:
         raise syntax_error()
     wanted: dict[str, str] = {}
@@ -76,8 +78,25 @@ def _set(node: Any, words: Words) -> bool:
         if str(name).lower() in wanted:
             raise _refusal(str(name).lower(), "duplicate parameter")
         wanted[str(name).lower()] = str(text)
-    change_settings(node.settings, wanted)
-    return True
+    shared = {OWN[name]: text for name, text in wanted.items() if OWN.get(name) in SHARED}
+    _read_changes(node.settings, wanted)  # so that nothing invalid gets into the log
+    sharing = node.store.changes.share(shared) if shared and node.store.changes.share else None
+    if sharing is None:
+        change_settings(node.settings, wanted)
+        return True
+
+    def finish(result: Any) -> Any:
+        rest = {name: text for name, text in wanted.items() if OWN.get(name) not in SHARED}
+        try:
+            if result is True:
+                change_settings(node.settings, rest)
+        except CommandError as error:
+            return error
+        return result
+
+    answer = Future(words)
+    answer.follow(sharing, finish)
+    return answer
 
 
 def show_settings(settings: Settings) -> dict[str, str]:
@@ -89,6 +108,17 @@ def show_settings(settings: Settings) -> dict[str, str]:
 
 def change_settings(settings: Settings, wanted: Mapping[str, str]) -> None:
     """Give settings other values while the node runs: all, or none. Raises CommandError."""
+    own, hints = _read_changes(settings, wanted)
+    for name, value in own.items():
+        setattr(settings, name, value)
+    settings.hints.update(hints)
+    settings.on_change()
+
+
+def _read_changes(
+    settings: Settings, wanted: Mapping[str, str]
+) -> tuple[dict[str, Any], dict[str, str]]:
+    """The new values of our settings and of Redis' parameters. Raises CommandError."""
     shown = show_settings(settings)
     for name in wanted:
         if name not in shown:
@@ -111,10 +141,7 @@ def change_settings(settings: Settings, wanted: Mapping[str, str]) -> None:
         except ConfigError as error:
             raise _refusal(name, str(error)) from None
     _check_files(settings, own)
-    for name, value in own.items():
-        setattr(settings, name, value)
-    settings.hints.update(hints)
-    settings.on_change()
+    return own, hints
 
 
 def _check_files(settings: Settings, own: Mapping[str, Any]) -> None:

@@ -7,6 +7,7 @@ Of a command that waits only the attempt that finds something goes through the l
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from pyraft_fast.errors import CommandError, WrongType
@@ -15,7 +16,7 @@ from pyraft_fast.worker.commands import lists
 from pyraft_fast.worker.data.store import Key, Store
 from pyraft_fast.worker.records import Commands
 from pyraft_fast.worker.types import RedisList, SortedSet
-from pyraft_fast.worker.waiting import Wait, taking, timeout_of
+from pyraft_fast.worker.waiting import Wait, elements, taking, timeout_of
 from pyraft_fast.worker.words import Handler, Words, integer, option, syntax_error
 
 COMMANDS: Final = Commands("list")
@@ -66,6 +67,38 @@ def _take(
     return None
 
 
+def _waiting(kind: tuple[type, ...], keys: Words, seconds: float | None) -> Wait:
+    """Wait for an element. As in Redis, a key that gets another type meanwhile is ignored."""
+    wait = taking(keys, seconds)
+    wait.room, wait.revise = _RULES[kind]
+    return wait
+
+
+def _room(kind: tuple[type, ...], key: Key, value: Any) -> int:
+    return elements(key, value) if isinstance(value, kind) else 0
+
+
+def _without_other_types(kind: tuple[type, ...], words: Words, look: Any) -> Words | None:
+    def fits(key: Key) -> bool:
+        value = look(key)
+        return value is None or isinstance(value, kind)
+
+    if option(words[0]) in ("BLMOVE", "BRPOPLPUSH"):
+        return words if fits(words[1]) else None
+    named = _counted(words, 2)[0] if _has_count(words) else _between(words)
+    keys = list(filter(fits, named))
+    if not keys:
+        return None
+    if _has_count(words):
+        return [*words[:2], str(len(keys)), *keys, *words[3 + len(named) :]]
+    return [words[0], *keys, words[-1]]
+
+
+_RULES: Final = {
+    kind: (partial(_room, kind), partial(_without_other_types, kind)) for kind in (LISTS, ZSETS)
+}
+
+
 def _is_empty(kind: tuple[type, ...], keys_of: Callable[[Words], Words]) -> Handler:
     """What a command answers without the log: that there is nothing."""
 
@@ -74,7 +107,7 @@ def _is_empty(kind: tuple[type, ...], keys_of: Callable[[Words], Words]) -> Hand
         seconds = timeout_of(words[1 if _has_count(words) else -1])
         if any(node.store.find(key) is not None for key in keys):
             return NotImplemented
-        return taking(keys, seconds)
+        return _waiting(kind, keys, seconds)
 
     return answer
 
@@ -99,7 +132,7 @@ def _push_back(words: Words, answer: Any) -> list[list[Any]]:
 def _popped(node: Any, words: Words, kind: tuple[type, ...], pop: Pop) -> Any:
     seconds = timeout_of(words[-1])
     found = _take(node.store, words[1:-1], kind, pop, 1)
-    return taking(words[1:-1], seconds) if found is None else found
+    return _waiting(kind, words[1:-1], seconds) if found is None else found
 
 
 @COMMANDS.write(
@@ -134,7 +167,11 @@ def do_brpop(node: Any, words: Words) -> Any:
 
 def _has_source(node: Any, words: Words) -> Any:
     seconds = timeout_of(words[-1])
-    return NotImplemented if node.store.find(words[1]) is not None else taking(words[1:2], seconds)
+    return (
+        NotImplemented
+        if node.store.find(words[1]) is not None
+        else _waiting(LISTS, words[1:2], seconds)
+    )
 
 
 @COMMANDS.write(
@@ -151,7 +188,7 @@ def do_blmove(node: Any, words: Words) -> Any:
         raise syntax_error()
     seconds = timeout_of(words[5])
     moved = lists.do_lmove(node, words[:5])
-    return taking(words[1:2], seconds) if moved is None else moved
+    return _waiting(LISTS, words[1:2], seconds) if moved is None else moved
 
 
 @COMMANDS.write(
@@ -166,7 +203,7 @@ def do_blmove(node: Any, words: Words) -> Any:
 def do_brpoplpush(node: Any, words: Words) -> Any:
     seconds = timeout_of(words[3])
     moved = lists.do_rpoplpush(node, words[:3])
-    return taking(words[1:2], seconds) if moved is None else moved
+    return _waiting(LISTS, words[1:2], seconds) if moved is None else moved
 
 
 # Of sorted sets
@@ -243,7 +280,7 @@ def _take_counted(node: Any, words: Words, kind: tuple[type, ...], ways: dict[st
     found = _take(node.store, keys, kind, ways[where], count)
     if found is not None:
         return list(found)
-    return taking(keys, seconds) if waits else NIL_ARRAY
+    return _waiting(kind, keys, seconds) if waits else NIL_ARRAY
 
 
 @COMMANDS.write(

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
-from pyraft_fast.worker.notifications.channels import NAMED, PATTERN, SHARDED, fits
+from pyraft_fast.worker.notifications.channels import NAMED, PATTERN, SHARDED, Query
 from pyraft_fast.worker.records import Commands
 from pyraft_fast.worker.words import Words, arity_error, cited, option, subcommand_error
 
@@ -53,18 +53,29 @@ def do_spublish(node: Any, words: Words) -> int:
     return count
 
 
-@COMMANDS.local("PUBSUB subcommand [argument ...]", "2.8.0", "Tells who listens on this node.")
+def _count(node: Any, query: Query, answer: Any) -> Any:
+    """Count subscribers, and turn the counts into the reply with `answer`."""
+    channels = node.store.channels
+    if channels.census is None:
+        return answer(channels.count(query))
+    return channels.census.answer(query, answer)
+
+
+@COMMANDS.local("PUBSUB subcommand [argument ...]", "2.8.0", "Tells who listens in the cluster.")
 def do_pubsub(node: Any, words: Words) -> Any:
     name, count = option(words[1]), len(words)
     kind = SHARDED if name.startswith("SHARD") else NAMED
-    listeners = node.store.channels.of[kind]
+    names = [str(word) for word in words[2:]]
     if name in ("CHANNELS", "SHARDCHANNELS") and count <= 3:
-        return [channel for channel in listeners if count == 2 or fits(str(words[2]), channel)]
+        return _count(node, Query(kind, names[0] if names else "*", None), list)
     if name in ("NUMSUB", "SHARDNUMSUB"):
-        found = [(str(channel), len(listeners.get(str(channel), ()))) for channel in words[2:]]
-        return [part for pair in found for part in pair]
+
+        def pairs(counts: Any) -> list[Any]:
+            return [part for channel in names for part in (channel, counts.get(channel, 0))]
+
+        return _count(node, Query(kind, "", names), pairs)
     if name == "NUMPAT" and count == 2:
-        return len(node.store.channels.of[PATTERN])
+        return _count(node, Query(PATTERN, "*", None), len)
     if name == "HELP" and count == 2:
         return [Status(line) for line in HELP]
     if name in ("CHANNELS", "SHARDCHANNELS"):

@@ -15,7 +15,7 @@ from pyraft_fast.worker.marks import mark
 from pyraft_fast.worker.records import Commands, Keys
 from pyraft_fast.worker.types import ByKey, Stream
 from pyraft_fast.worker.types.streams import ID_MAX, Entry, Group
-from pyraft_fast.worker.waiting import Wait
+from pyraft_fast.worker.waiting import Unblocked, Wait
 from pyraft_fast.worker.weights import element
 from pyraft_fast.worker.words import Words, integer, option, syntax_error
 
@@ -199,8 +199,15 @@ def _wait(asked: Asked) -> Any:
         new = len(value.behind(group.last_id, _WOKEN_MAX))
         return -(-new // asked.most)  # each takes so many
 
-    seconds = asked.seconds or None
-    return Wait(asked.keys, seconds, NIL_ARRAY, takes=True, room=room, share=name)
+    def revise(words: Any, look: Any) -> Any:
+        for key in asked.keys:
+            if type(look(key)) is not Stream:
+                raise Unblocked("the stream key no longer exists")
+        return words
+
+    wait = Wait(asked.keys, asked.seconds or None, NIL_ARRAY, takes=True, room=room, share=name)
+    wait.revise = revise
+    return wait
 
 
 def _nothing_new(node: Any, words: Words) -> Any:

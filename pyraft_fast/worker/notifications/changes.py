@@ -39,6 +39,7 @@ class Changes:
         self.on_switch: Callable[[], None] = lambda: None  # what `observed` returns is another
         self.on_expired: dict[str, Callable[[Key], None]] = {}  # in a store with that name
         self.on_replaced: Callable[[], None] = lambda: None  # the data are others than before
+        self.share: Callable[[dict[str, str]], Any] | None = None  # see `shared_settings`
         self.is_heard = False  # somebody may hear events
         self.evicted = 0  # keys that went for want of memory, since this node started
         self._uses: Uses | None = None  # that are noted
@@ -114,6 +115,16 @@ class Changes:
     def _noting(self, name: str, function: Handler) -> Handler:
         changes_in_place = name not in OURS or not OURS[name].copies
 
+        def run_on_one_key(node: Any, words: Words) -> Any:
+            notes = node.store.notes
+            notes.see(changes_in_place)
+            self._is_noting = True
+            try:
+                return function(node, words)
+            finally:
+                self._is_noting = False
+                self.tracking.changed(notes.take_seen())
+
         def run(node: Any, words: Words) -> Any:
             notes = [store.notes for store in node.store.databases.selectable()]
             for each in notes:
@@ -127,4 +138,5 @@ class Changes:
                 is_known = name != "swapdb" and None not in seen
                 self.tracking.changed([key for keys in seen for key in keys] if is_known else None)
 
-        return run
+        stays_in_database = name in OURS and OURS[name].keys == ONE_KEY and name != "move"
+        return run_on_one_key if stays_in_database else run

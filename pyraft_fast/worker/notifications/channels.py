@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from pyraft_fast._glob import Glob
 from pyraft_fast._resp import encode_into
@@ -53,6 +53,14 @@ def tell_each(listeners: Iterable[Listener], message: Message) -> None:
         listener.hear(message)
 
 
+class Query(NamedTuple):
+    """Which subscriptions of a kind to count: the given names, or all that fit the pattern."""
+
+    kind: str
+    pattern: str
+    names: list[str] | None
+
+
 class Courier(Protocol):
     """Brings messages to their listeners, and may gather them until the end of a turn."""
 
@@ -83,6 +91,7 @@ class Channels:
         # For who subscribes and has no confirmation yet: what clients of this node said meanwhile
         self.held: Final[dict[Any, list[tuple[str, str, bool]]]] = {}
         self.courier: Courier = Direct()
+        self.census: Any = None  # `Census`, where the node runs in a cluster
         self._for_events = 0  # names that may hear of events
         self.on_events: Callable[[], None] = lambda: None  # called when that begins or ends
 
@@ -94,14 +103,24 @@ class Channels:
             self._count_events(kind, name, 1)
         self.of[kind][name][listener] = None
 
-    def leave(self, listener: Listener, kind: str, name: str) -> None:
-        """Undo `join`."""
+    def leave(self, listener: Listener, kind: str, names: Iterable[str]) -> None:
+        """Undo `join` for each name."""
         self.courier.hand_out()
-        listeners = self.of[kind][name]
-        del listeners[listener]
-        if not listeners:
-            del self.of[kind][name]
-            self._count_events(kind, name, -1)
+        channels = self.of[kind]
+        for name in names:
+            listeners = channels[name]
+            del listeners[listener]
+            if not listeners:
+                del channels[name]
+                if self._for_events:
+                    self._count_events(kind, name, -1)
+
+    def count(self, query: Query) -> dict[str, int]:
+        """The number of listeners on this node, by name."""
+        channels, names = self.of[query.kind], query.names
+        if names is None:
+            names = [name for name in channels if query.pattern == "*" or fits(query.pattern, name)]
+        return {name: len(channels[name]) for name in names if name in channels}
 
     @property
     def hears_events(self) -> bool:
