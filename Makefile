@@ -46,7 +46,7 @@ check: $(VENV)/.ready-test
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
-	$(BIN)/python -m mypy.stubtest --mypy-config-file ext/mypyc.ini pyraft_fast._ahead pyraft_fast._dice pyraft_fast._digest pyraft_fast._elements pyraft_fast._entry pyraft_fast._glob pyraft_fast._hub pyraft_fast._lua pyraft_fast._memory pyraft_fast._pen pyraft_fast._quorum pyraft_fast._ranks pyraft_fast._rdb pyraft_fast._resp pyraft_fast._ring pyraft_fast._slot pyraft_fast._system pyraft_fast._wire
+	$(BIN)/python -m mypy.stubtest --mypy-config-file ext/mypyc.ini $(patsubst ext/%.pyx,pyraft_fast.%,$(wildcard ext/*.pyx))
 
 fix: $(VENV)/.ready-test
 	$(BIN)/ruff check --fix .

@@ -40,10 +40,7 @@ JOBS = os.cpu_count() or 1
 OBJECTS = Path(os.environ.get("PYRAFT_FAST_OBJECTS", "build/objects"))
 UNUSED_SECONDS_MAX = 7 * 24 * 3600
 BUILD_DIR = "build/cython-trace" if TRACE else "build/cython"
-NAMES = (
-    "_ahead", "_dice", "_digest", "_elements", "_entry", "_glob", "_hub", "_lua", "_memory",
-    "_pen", "_quorum", "_ranks", "_rdb", "_resp", "_ring", "_slot", "_system", "_wire",
-)  # fmt: skip
+NAMES = sorted(path.stem for path in Path("ext").glob("*.pyx"))
 # Python's own flags ask for debug information: five times the size, a quarter more time to build.
 FLAGS = ["-g0", "-include", "ext/cold_paths.h"]
 # Warnings help whoever writes C, with PYRAFT_FAST_TRACE. They take a tenth of the compiler's time.

@@ -13,10 +13,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[1]
 PACKAGE = ROOT / "pyraft_fast"
 GROUND = {"errors", "limits", "version", "address", "passwords", "read_level", "settings"}
-CODECS = {
-    "_ahead", "_dice", "_digest", "_elements", "_entry", "_glob", "_hub", "_lua", "_memory",
-    "_pen", "_quorum", "_ranks", "_rdb", "_resp", "_ring", "_slot", "_wire",
-}  # fmt: skip
+CODECS = {path.stem for path in (ROOT / "ext").glob("*.pyx")}
 
 # room -> rooms and modules of ours that it may import, itself aside
 LAW: dict[str, set[str]] = {
@@ -41,7 +38,7 @@ LAW: dict[str, set[str]] = {
     "rdb": {"errors", "limits", "_rdb"},
     "worker": GROUND
     | {"future", "protocol", "rdb", "security"}
-    | {"_dice", "_digest", "_elements", "_entry", "_glob", "_lua", "_memory", "_ranks"}
+    | {"_dice", "_digest", "_elements", "_entry", "_glob", "_hll", "_lua", "_memory", "_ranks"}
     | {"_resp"},
     "serving": GROUND
     | {"common", "future", "link", "security", "storage", "worker", "protocol", "_system"}

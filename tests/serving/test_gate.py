@@ -5,13 +5,14 @@ import contextlib
 import socket
 import threading
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
-from pyraft_fast.worker.gate import Gate
 
 import pyraft_fast
 from pyraft_fast.errors import CommandError
-from pyraft_fast.protocol.resp import RESPProtocol
+from pyraft_fast.protocol.resp import resp_io
+from pyraft_fast.worker.gate import Gate
 from pyraft_fast.worker.listener import serve
 from tests.serving.fake import eventually, running, service
 
@@ -62,7 +63,8 @@ def carried_write(node, client):
 
 
 def worker_port(node, client):
-    node.worker.p, node.propose = RESPProtocol(), lambda words, offset: "proposed"
+    node.worker.p = SimpleNamespace(open_io=resp_io)
+    node.propose = lambda words, offset: "proposed"
     ours, theirs = socket.socketpair()
     thread = threading.Thread(target=serve, args=(node.worker, node, theirs))
     thread.start()
@@ -114,7 +116,8 @@ def test_only_the_origin_changes_the_order_of_its_commands():
     fields = {"waiting", "reads", "idle_writes", "batch_serial", "rides"}
     changers = {
         path.name
-        for path in (PACKAGE / "serving").rglob("*.py")
+        for folder in ("clients", "process", "replica")
+        for path in (PACKAGE / "serving" / folder).glob("*.py")
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.Attribute) and node.attr in fields and type(node.ctx) is ast.Store
     }

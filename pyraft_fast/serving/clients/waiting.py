@@ -118,7 +118,7 @@ class Waits:
             self._starts += 1
             waiter = self._new.popleft()
             waiter.row.idle_score = IDLE_SCORE_MIN  # if there seems to be nothing, skip the log
-            self._front.reader.look_once(waiter.row, waiter.cmd)
+            self._front.reader.look_once(waiter.row, list(waiter.cmd))
             self._try(waiter)
 
     def _next_turn(self) -> None:

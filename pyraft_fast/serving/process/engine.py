@@ -197,7 +197,7 @@ class Engine:
             self._service.shard.proposer.refused.reset()
             self._service.shard.proposer.commits.reset()
             self._service.shard.callbacks.failures = 0
-            self._host.store.changes.evicted = 0
+            self._host.store.changes.evicted = self._host.store.databases.expired_keys = 0
 
     def in_loop(self) -> bool:
         """Whether the caller is a handler: the loop's own thread, which must not wait."""

@@ -1,0 +1,78 @@
+"""Instructions per command in the serving process of one node, counted by callgrind.
+
+    python -m tests.bench.instructions [DIR]
+
+DIR holds another build of the package to measure instead. Fifty clients send in lockstep while the
+node is suspended, so batches have the same size in every run, however busy the machine is.
+"""
+
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+
+from pyraft_fast._resp import encode_command
+from tests.process.cluster import ROOT, Node, eventually
+
+CLIENTS, VALUE = 50, "x" * 64
+REPLIES = {"SET": b"+OK\r\n", "GET": f"${len(VALUE)}\r\n{VALUE}\r\n".encode()}
+CALLGRIND = "valgrind", "-q", "--tool=callgrind", "--instr-atstart=no", "--callgrind-out-file=out"
+
+
+def load(process, clients, name, depth, rounds):
+    expected = REPLIES[name] * depth
+    for _ in range(rounds):
+        process.send_signal(signal.SIGSTOP)
+        for number, client in enumerate(clients):
+            rest = [VALUE] if name == "SET" else []
+            commands = ([name, f"key:{number}:{at}", *rest] for at in range(depth))
+            client.sendall(b"".join(map(encode_command, commands)))
+        process.send_signal(signal.SIGCONT)
+        for client in clients:
+            assert client.recv(len(expected), socket.MSG_WAITALL) == expected
+
+
+def control(process, *words):
+    subprocess.run(["callgrind_control", *words, str(process.pid)], check=True, capture_output=True)
+
+
+def measure(process, folder, clients, name, depth):
+    rounds = 320 if depth == 1 else 64
+    load(process, clients, name, depth, 16)
+    control(process, "--zero")
+    load(process, clients, name, depth, rounds)
+    control(process, "--dump")
+    dump = max(folder.glob("out.*"))
+    total = int(re.search(r"(?m)^(?:summary|totals): (\d+)", dump.read_text())[1])
+    return f"{name} P={depth}: {total // (rounds * CLIENTS * depth):,}"
+
+
+def main():
+    package = Path(sys.argv[1]).resolve() if sys.argv[1:] else ROOT
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        node = Node("1", folder)
+        command = [*CALLGRIND, sys.executable, "-m", "pyraft_fast", "-i", "1", "-a", node.addr]
+        env = {**os.environ, "PYTHONPATH": str(package), "PYTHONHASHSEED": "1"}
+        process = stack.enter_context(subprocess.Popen(command, cwd=folder, env=env))
+        stack.callback(process.kill)
+        admin = stack.enter_context(node.client())
+        eventually(lambda: admin.set("ready", 1), 120)
+        address = "127.0.0.1", node.port
+        clients = [stack.enter_context(socket.create_connection(address)) for _ in range(CLIENTS)]
+        control(process, "--instr=on")
+        for name in REPLIES:
+            for depth in (1, 16):
+                print(measure(process, folder, clients, name, depth), flush=True)
+        listener = stack.enter_context(socket.create_connection(address))
+        listener.sendall(b"HELLO 3\r\nCLIENT TRACKING ON BCAST\r\n")
+        print(measure(process, folder, clients, "SET", 16), "with broadcast tracking")
+
+
+if __name__ == "__main__":
+    main()
