@@ -170,15 +170,18 @@ class RaftNode(Embedded):
         """The same for threads that wait: `node.sync[Orders].add("a", "pen", 3)`."""
         return Waiting(self.machines.find, self.engine.submit)
 
-    def changes(self, machine: type[Machine], since: Position | str | None = None) -> Changes:
-        """What becomes of a machine from now on: `async for change in node.changes(Orders)`.
+    def changes(
+        self, machine: type[Machine], since: Position | str | None = None, *, lazy: bool = False
+    ) -> Changes:
+        """Follow a machine's changes: `async for change in node.changes(Orders)`.
 
-        First comes its whole state, unless `since` is a position whose next change is still here.
+        The first change holds the whole state, unless the node still has all changes after `since`.
+        With `lazy`, the dicts of that state are read-only mappings that decode items on access.
         """
         if not self.engine.running:
             self._feed.keep()
         position = None if since is None else read_position(since)
-        return Changes(self.machines, machine, self.engine.read, position)
+        return Changes(self.machines, machine, self.engine.read, position, lazy)
 
     def until(
         self, machine: type[M], condition: Callable[[M], T], seconds: float | None = None

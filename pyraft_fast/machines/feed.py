@@ -15,10 +15,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
+from weakref import WeakValueDictionary
 
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.future import Future
 from pyraft_fast.limits import FEED_BYTES_MAX, FEED_CHANGES_MAX
+from pyraft_fast.machines.frozen import FrozenItems
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import VERSION
 from pyraft_fast.machines.state import Part, StoredDict, Work
@@ -70,7 +72,7 @@ class Whole:
     def __init__(self, entry: int, next: int) -> None:
         self.entry = entry
         self.next = next
-        self.parts: list[tuple[Part, list[tuple[str, Any]]]] = []
+        self.parts: list[FrozenItems] = []
         self.values: dict[str, Any] | None = None
 
 
@@ -92,6 +94,8 @@ class Feed:
         self._missing = NEVER  # entry and place of the newest change that may not be here
         self._entry = self._place = 0  # of the newest one
         self._waiting: dict[Future, None] = {}
+        # Copies that readers still use, of parts that have not changed since; by title.
+        self._frozen: WeakValueDictionary[str, FrozenItems] = WeakValueDictionary()
 
     # From the log
 
@@ -108,6 +112,8 @@ class Feed:
         self._wake()
 
     def _add(self, part: Part, name: str, stored: Any) -> None:
+        if self._frozen:
+            self._frozen.pop(part.title, None)
         entry = self._store.version
         if entry != self._entry:
             self._entry, self._place = entry, 0
@@ -133,6 +139,7 @@ class Feed:
     def replaced(self) -> None:
         """The data came from elsewhere: all may be other than before."""
         self._records.clear()
+        self._frozen.clear()
         self._bytes = 0
         self.next += 1  # no reader has seen this one, which is not there
         self._first = self.next
@@ -165,9 +172,14 @@ class Feed:
             whole.values = {name: getattr(machine, name) for name in names}
             whole.values.update((field_of(part, ""), part.copy()) for part in tables)
         else:
-            parts = (fields, *tables)
-            whole.parts = [(part, part.store.data.pairs()) for part in parts]
+            whole.parts = [self._freeze(part) for part in (fields, *tables)]
         return whole
+
+    def _freeze(self, part: Part) -> FrozenItems:
+        frozen = self._frozen.get(part.title)
+        if frozen is None or frozen.part is not part:
+            frozen = self._frozen[part.title] = FrozenItems(part)
+        return frozen
 
     # From readers, in any thread
 
@@ -211,10 +223,3 @@ def _size(stored: Any) -> int:
 def field_of(part: Part, name: str) -> str:
     """The field of a machine that an item belongs to."""
     return part.title.partition(".")[2] if isinstance(part, StoredDict) else name
-
-
-def key_of(part: Part, name: str) -> Any:
-    """The key of an item in its dict; None for a field that is none."""
-    if not isinstance(part, StoredDict):
-        return None
-    return name if part.has_texts else part.names.read(name)

@@ -18,7 +18,8 @@ from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 from pyraft_fast.errors import SURELY_NOT
 from pyraft_fast.future import Future, in_thread
 from pyraft_fast.machines.commands import Machines, changed_key
-from pyraft_fast.machines.feed import Position, Record, Whole, field_of, key_of
+from pyraft_fast.machines.feed import Position, Record, Whole, field_of
+from pyraft_fast.machines.frozen import LazyItems, key_of
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import VERSION
 from pyraft_fast.machines.state import StoredDict, StoredFields
@@ -64,8 +65,10 @@ class Changes:
     """
 
     def __init__(
-        self, machines: Machines, kind: type[Machine], read: Read, since: Position | None
-    ) -> None:
+        self, machines: Machines, kind: type[Machine], read: Read, since: Position | None,
+        is_lazy: bool = False,
+    ) -> None:  # fmt: skip
+        self._is_lazy = is_lazy
         self._feed = machines.feed
         self._kind = kind
         self._key = changed_key(kind)
@@ -181,7 +184,7 @@ class Changes:
         whole: Whole = look.get(0)
         state = whole.values
         if state is None:
-            making = in_thread(partial(state_of, whole), "pyraft-state")  # it may take long
+            making = in_thread(partial(state_of, whole, self._is_lazy), "pyraft-state")
             yield making
             state = making.get(0)
         self._number = whole.next
@@ -189,15 +192,16 @@ class Changes:
         return Change(self._kind, None, None, state, self.position)
 
 
-def state_of(whole: Whole) -> dict[str, Any]:
+def state_of(whole: Whole, is_lazy: bool) -> dict[str, Any]:
     """The values of all fields of a machine."""
     state: dict[str, Any] = {}
-    for part, items in whole.parts:
+    for frozen in whole.parts:
+        part = frozen.part
         if isinstance(part, StoredDict):
-            fetch = part.form.fetch
-            state[field_of(part, "")] = {key_of(part, name): fetch(held) for name, held in items}
+            items = LazyItems(part, frozen) if is_lazy else frozen.decode(part.form)
+            state[field_of(part, "")] = items
         elif isinstance(part, StoredFields):
-            stored = {**part.defaults, **dict(items)}
+            stored = {**part.defaults, **frozen.by_key()}
             forms = part.forms.items()
             state.update(
                 (name, form.fetch(stored[name]))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 import threading
+import tracemalloc
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -325,3 +326,43 @@ def test_who_gives_up_may_go_on_later(world: World) -> None:
         assert (await anext(changes)).key == "a"
 
     asyncio.run(follow())
+
+
+def lazy_state(world: World) -> Any:
+    return next(Changes(world.node.machines, Flags, world.read, None, is_lazy=True)).value
+
+
+def test_a_lazy_state_equals_the_plain_one_and_stays_as_it_was(world: World) -> None:
+    world("flags.set", "a", "1")
+    lazy, plain = lazy_state(world), world.state()
+    world("flags.set", "a", "2", "3")
+    assert lazy == plain == {"flags": {"a": [1]}, "by_number": {1: True}, "writes": 1}
+    assert 1 in lazy["by_number"] and "1" not in lazy["by_number"]
+    newer = lazy_state(world)
+    assert newer["flags"] == {"a": [2, 3]}
+    world("flags.expire", "a", "1")
+    world.pass_by(2000)
+    assert lazy_state(world)["flags"] == {}
+
+
+def test_readers_cannot_change_what_others_see(world: World) -> None:
+    world("flags.set", "a", "1")
+    lazy, plain = lazy_state(world), world.state()
+    lazy["flags"]["a"].append(2)
+    plain["flags"]["a"].append(3)
+    plain["by_number"].clear()
+    assert lazy == world.state() == {"flags": {"a": [1]}, "by_number": {1: True}, "writes": 1}
+
+
+def test_further_lazy_readers_take_no_memory_per_item(world: World) -> None:
+    for number in range(5000):
+        world("flags.set", str(number), "1")
+    states = [lazy_state(world)]
+    tracemalloc.start()
+    try:
+        states += [lazy_state(world) for _ in range(4)]
+        used_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert used_bytes < 5000 * 8
+    assert [len(state["flags"]) for state in states] == [5000] * 5
