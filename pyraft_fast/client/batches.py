@@ -6,9 +6,8 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-from pyraft_fast._resp import encode_command
 from pyraft_fast.client.failures import failure_of
-from pyraft_fast.client.rules import READ, Errand
+from pyraft_fast.client.rules import READ, Errand, encode_checked
 from pyraft_fast.client.threads import Client
 from pyraft_fast.errors import SURELY_NOT, RaftException, ReplyError, Uncertain
 
@@ -52,7 +51,7 @@ class Batches(Client):
         line = self._line(errand.left(time.monotonic()))
         try:
             line.limit(min(self.silence, errand.left(time.monotonic())))
-            line.send(b"".join(map(encode_command, commands)))
+            line.send(b"".join(map(encode_checked, commands)))
             replies = line.receive(len(commands))
         except BaseException:
             self._drop(line)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import sys
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from pyraft_fast import errors
@@ -37,10 +38,30 @@ def failures_with(own: Iterable[type[RaftException]]) -> Failures:
     return known
 
 
-def failure_of(reply: ReplyError, known: Failures) -> RaftException:
-    """The error that a line stands for; one with an unknown code word stays a ReplyError."""
-    kind = known.get(reply.code)
+def failure_of(reply: ReplyError, known: Failures, module: str = "") -> RaftException:
+    """Turn an error reply into an exception. Without a class for its code it stays a ReplyError.
+
+    `module` is where the machine that replied is defined.
+    """
+    kind = known.get(reply.code) or _find_class(reply.code, module)
     if kind is None:
         return ReplyError(str(reply))
-    # Not by a call: a class may want other arguments than its text.
+    if kind.__str__ is not RaftException.__str__:  # it may need attributes that were not sent
+        kind = type(kind.__name__, (kind,), {"__str__": RaftException.__str__})
+    # Skip `__init__`, which may take other arguments than the message.
     return kind.__new__(kind, str(reply)[len(reply.code) + 1 :])
+
+
+def _find_class(code: str, module: str) -> type[RaftException] | None:
+    """The imported class that declares this code. If there are several, the one in `module`."""
+    found = {one for one in _subclasses(RaftException) if vars(one).get("code") == code}
+    if len(found) > 1:
+        home = sys.modules.get(module)
+        found = {one for one in found if getattr(home, one.__name__, None) is one}
+    return found.pop() if len(found) == 1 else None
+
+
+def _subclasses(kind: type[RaftException]) -> Iterator[type[RaftException]]:
+    for one in kind.__subclasses__():
+        yield one
+        yield from _subclasses(one)

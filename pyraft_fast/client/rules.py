@@ -26,7 +26,7 @@ from typing import Any, Final, NamedTuple
 from pyraft_fast._resp import encode_command
 from pyraft_fast.address import Address
 from pyraft_fast.client.addresses import read_members
-from pyraft_fast.client.failures import failure_of, failures_with
+from pyraft_fast.client.failures import OURS, failure_of, failures_with
 from pyraft_fast.errors import (
     SURELY_NOT,
     ClusterDown,
@@ -38,6 +38,7 @@ from pyraft_fast.errors import (
     TryAgain,
     Uncertain,
 )
+from pyraft_fast.limits import ARGC_MAX, COMMAND_BYTES_MAX
 from pyraft_fast.read_level import parse_level
 
 TIMEOUT_SECONDS: Final = 30.0  # that a command has
@@ -64,9 +65,31 @@ class Kind(NamedTuple):
     is_write: bool = False
     is_read: bool = False  # neither: it is about the node that is asked
     waits: bool = False  # its answer may take as long as it likes
+    module: str = ""  # where its machine is defined
 
 
 READ: Final = Kind(is_read=True)
+
+
+def encode_checked(words: Sequence[Any]) -> bytes:
+    """Encode a command. Raises CommandError if it is too large for a node.
+
+    A node would close the connection halfway through, which looks like a failure worth retrying.
+    """
+    if len(words) > ARGC_MAX:
+        raise CommandError(f"the command has more than {ARGC_MAX:,} words and was not sent")
+    frame = encode_command(words)
+    if len(frame) > COMMAND_BYTES_MAX and (size := sum(map(_size, words))) > COMMAND_BYTES_MAX:
+        raise CommandError(
+            f"the command has {size:,} bytes and was not sent: the limit is {COMMAND_BYTES_MAX:,}"
+        )
+    return frame
+
+
+def _size(word: Any) -> int:
+    if isinstance(word, (bytes, bytearray, memoryview)):
+        return memoryview(word).nbytes
+    return len(str(word).encode("utf-8", "surrogateescape"))
 
 
 class Session:
@@ -249,11 +272,11 @@ class Errand:
         """What to send. A write has one time; that of a caller who waits begins anew each time."""
         session = self._session
         if session is None:
-            return encode_command(self._words)
+            return encode_checked(self._words)
         if self.kind.waits or not session.until_ms:
             until = now + SHARE * (self.deadline - now)
             session.until_ms = self._cluster.clock_ms(until)
-        return encode_command(
+        return encode_checked(
             ["RAFT.ONCE", session.name, session.number, session.until_ms, *self._words]
         )
 
@@ -279,7 +302,9 @@ class Errand:
         if not isinstance(reply, ReplyError):
             self.answer = reply
             return None
-        error = failure_of(reply, self._cluster.failures)
+        error = failure_of(reply, self._cluster.failures, self.kind.module)
+        if reply.code not in OURS:  # the program's errors are final, whatever they extend
+            raise error
         if type(error) is Uncertain:
             return self.lost(error, member, now)
         if isinstance(error, TooLate) and self.kind.waits:  # it waited a day

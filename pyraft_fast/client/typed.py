@@ -36,10 +36,28 @@ def asking(machine: type[Machine], send: Send) -> Ask:
 
     def ask(words: list[Any]) -> Future:
         method = methods[words[0]]
-        kind = Kind(method.is_write, not method.is_write, method.waits)
-        return send(written(method, words), kind, readers[method.name])
+        try:
+            check_arguments(method, words)
+            sent = written(method, words)
+        except CommandError as error:  # as on a node, it is raised when the answer is awaited
+            refusal = Future(words)
+            refusal.set(error)
+            return refusal
+        kind = Kind(method.is_write, not method.is_write, method.waits, machine.__module__)
+        return send(sent, kind, readers[method.name])
 
     return ask
+
+
+def check_arguments(method: Method, words: list[Any]) -> None:
+    """Raise the CommandError that a node would raise for the same call from its own program.
+
+    The node cannot do this for us: on the wire, the number 5 and the string "5" look the same.
+    """
+    for at, word in enumerate(words[1:]):
+        parameter = method.parameters[at] if at < len(method.parameters) else method.more
+        if parameter is not None:
+            parameter.read(word)
 
 
 def written(method: Method, words: list[Any]) -> list[Any]:

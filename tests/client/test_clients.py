@@ -20,7 +20,6 @@ from pyraft_fast.errors import (
     ConfigError,
     NoAuth,
     RaftException,
-    ReplyError,
     Uncertain,
     WrongPass,
     WrongType,
@@ -124,7 +123,7 @@ def test_errors_are_ours_by_their_code_and_those_of_the_program(scene: Scene) ->
         client.command("SELL", "pen")
     with pytest.raises(CommandError, match="wrong number of arguments for 'buy'"):
         client.command("BUY")
-    with pytest.raises(ReplyError, match=r"^TOODEAR pen costs 5$"):
+    with pytest.raises(TooDear, match=r"^pen costs 5$"):
         other.command("BUY", "pen")
     with pytest.raises(ConfigError, match="needs a code of its own"):
         scene.client(errors=[RaftException])
