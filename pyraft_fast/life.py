@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from pyraft_fast.address import parse_address
 from pyraft_fast.errors import NoAnswer, RaftException, StartError
 from pyraft_fast.machines.feed import Feed
+from pyraft_fast.machines.purity.handlers import HandlerReview
 from pyraft_fast.serving.process import forks, startup
 from pyraft_fast.serving.process.ending import Ending
 from pyraft_fast.serving.process.engine import Engine
@@ -55,6 +56,7 @@ class Life(DataView):
         self._ending: threading.Thread | None = None
         self._with_program: Ending | None = None  # while it runs
         self._web: Web | None = None
+        self._review = HandlerReview(self.log_warn)
 
     @property
     def state(self) -> str:
@@ -103,6 +105,8 @@ class Life(DataView):
             self._stopped.wait()  # it still stops
         if self.engine.running:
             return
+        for offset, worker in self.worker_map.items():
+            self._review.watch(offset, worker)
         self.shutdown_event.clear()
         self._stopped.clear()
         self._exit.begin()

@@ -273,6 +273,7 @@ class RaftNode(Embedded):
         self.worker_map[offset] = worker
         worker.init_node(self)
         if self.engine.running:
+            self._review.watch(offset, worker)
             worker.start(self)
 
     register_worker = regist_worker

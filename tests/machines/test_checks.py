@@ -106,7 +106,7 @@ def test_a_program_with_such_a_write_does_not_start(make: Make) -> None:
         with pytest.raises(ConfigError) as refused:
             make(Hasty)
         first, stamp = str(refused.value).splitlines()
-        assert first.startswith("hasty.first takes the order of self.tags (tests/machines/test_")
+        assert first.startswith("hasty.first depends on the order of self.tags (tests/machines/")
         assert stamp.startswith("hasty.stamp uses time.time() (tests/machines/test_checks.py:")
 
 

@@ -91,10 +91,10 @@ def refusal(program: Program, body: str, before: str = "", owner: bool = True) -
     return ""
 
 
-TIME = "each node would have another time; take self.now"
-DICE = "each node would draw another number; take self.random"
-ENVIRONMENT = "each node may have another environment; pass the value as an argument"
-ORDER = "a set has another order on every node; take sorted("
+TIME = "the time differs between nodes; use self.now"
+DICE = "each node would draw a different number; use self.random"
+ENVIRONMENT = "the environment differs between nodes; pass the value as an argument"
+ORDER = "the order of a set differs between nodes; use sorted("
 
 MISTAKES = {
     # clocks
@@ -107,9 +107,12 @@ MISTAKES = {
     "dt.datetime.utcnow()": ("uses dt.datetime.utcnow()", TIME),
     "dt.date.today()": ("uses dt.date.today()", TIME),
     "time.gmtime()": ("uses time.gmtime()", TIME),
-    "datetime.fromtimestamp(amount)": ("uses datetime.fromtimestamp()", "another time zone; name"),
-    "self.now.astimezone()": ("uses self.now.astimezone()", "another time zone; name"),
-    "time.sleep(1)": ("uses time.sleep()", "every node would stand still; wait in the caller"),
+    "datetime.fromtimestamp(amount)": (
+        "uses datetime.fromtimestamp()",
+        "different time zones; name",
+    ),
+    "self.now.astimezone()": ("uses self.now.astimezone()", "different time zones; name"),
+    "time.sleep(1)": ("uses time.sleep()", "it would block every node; wait in the caller"),
     # dice
     "random.randint(1, 6)": ("uses random.randint()", DICE),
     "random.random()": ("uses random.random()", DICE),
@@ -127,10 +130,10 @@ MISTAKES = {
     "os.getpid()": ("uses os.getpid()", "its own operating system and processes"),
     "os.system('true')": ("uses os.system()", "do that in the caller"),
     "subprocess.run(['true'])": ("uses subprocess.run()", "do that in the caller"),
-    "os.listdir('.')": ("uses os.listdir()", "each node has other files"),
-    "os.path.exists(id)": ("uses os.path.exists()", "each node has other files"),
-    "open(id)": ("uses open()", "each node has other files"),
-    "pathlib.Path(id).read_text()": ("uses pathlib.Path(id).read_text()", "other files"),
+    "os.listdir('.')": ("uses os.listdir()", "files differ between nodes"),
+    "os.path.exists(id)": ("uses os.path.exists()", "files differ between nodes"),
+    "open(id)": ("uses open()", "files differ between nodes"),
+    "pathlib.Path(id).read_text()": ("uses pathlib.Path(id).read_text()", "files differ"),
     "socket.socket()": ("uses socket.socket()", "every node would do that, again at a restart"),
     "urllib.request.urlopen(id)": ("uses urllib.request.urlopen()", "do that in the caller"),
     "import httpx; httpx.get(id)": ("uses httpx.get()", "do that in the caller"),
@@ -143,44 +146,53 @@ MISTAKES = {
     "input()": ("uses input()", "let the caller ask"),
     # what differs between processes
     "globals()['TAX'] = 1": ("uses globals()", "keep it in the machine's state"),
-    "builtins = hash(id)": ("uses hash(id)", "take zlib.crc32 or hashlib"),
-    "hash((1, item))": ("uses hash((1, item))", "take zlib.crc32 or hashlib"),
-    "self.seen[_id(self)] = 1": ("uses _id()", "another address on every node"),
+    "builtins = hash(id)": ("uses hash(id)", "use zlib.crc32 or hashlib"),
+    "hash((1, item))": ("uses hash((1, item))", "use zlib.crc32 or hashlib"),
+    "self.seen[_id(self)] = 1": ("uses _id()", "addresses differ between nodes"),
     # the order of sets
-    "for one in {item, id}: pass": ("takes the order of {item, id}", ORDER + "{item, id})"),
-    "for one in self.names: pass": ("takes the order of self.names", ORDER + "self.names)"),
-    "for one in self.orders[id].tags: pass": ("takes the order of self.orders[id].tags", ORDER),
-    "for one in self.names or (): pass": ("takes the order of self.names or ()", ORDER),
-    "for one in frozenset([item]): pass": ("takes the order of frozenset([item])", ORDER),
-    "for one in {x for x in item}: pass": ("takes the order of {x for x in item}", ORDER),
-    "for one in self.names | {id}: pass": ("takes the order of self.names | {id}", ORDER),
-    "for one in self.orders.keys() - {id}: pass": ("takes the order of self.orders.keys()", ORDER),
-    "for one in self.names.union(item): pass": ("takes the order of self.names.union", ORDER),
-    "names = set(item)\nfor one in names: pass": ("takes the order of names", ORDER),
-    "for o in self.orders.values():\n  for t in o.tags: pass": ("takes the order of o.tags", ORDER),
-    "for _, o in self.orders.items():\n  list(o.tags)": ("takes the order of o.tags", ORDER),
-    "[one for one in self.names]": ("takes the order of self.names", ORDER),
-    "{one: 1 for one in self.names}": ("takes the order of self.names", ORDER),
-    "list(self.names)": ("takes the order of self.names", ORDER),
-    "tuple({1, 2})": ("takes the order of {1, 2}", ORDER),
-    "next(iter(self.names))": ("takes the order of self.names", ORDER),
-    "','.join(self.names)": ("takes the order of self.names", ORDER),
-    "[*self.names]": ("takes the order of self.names", ORDER),
-    "first, second = self.names": ("takes the order of self.names", ORDER),
-    "self.orders[id].lines += self.names": ("takes the order of self.names", ORDER),
-    "self.orders[id].lines.extend(self.names)": ("takes the order of self.names", ORDER),
-    "list(map(str, self.names))": ("takes the order of self.names", ORDER),
-    "dict.fromkeys(self.names)": ("takes the order of self.names", ORDER),
-    "enumerate(self.names)": ("takes the order of self.names", ORDER),
-    "sorted(enumerate(self.names))": ("takes the order of self.names", ORDER),
-    "names: set[str] = json.loads(id)\nlist(names)": ("takes the order of names", ORDER),
-    "lists = collections.defaultdict(set)\nlist(lists[id])": (
-        "takes the order of lists[id]",
+    "for one in {item, id}: pass": ("depends on the order of {item, id}", ORDER + "{item, id})"),
+    "for one in self.names: pass": ("depends on the order of self.names", ORDER + "self.names)"),
+    "for one in self.orders[id].tags: pass": (
+        "depends on the order of self.orders[id].tags",
         ORDER,
     ),
-    "first, rest = self.names, id\nlist(first)": ("takes the order of first", ORDER),
-    "','.join(sorted([{id}, self.names])[0])": ("takes the order of sorted([{id}", ORDER),
-    "yield from self.names": ("takes the order of self.names", ORDER),
+    "for one in self.names or (): pass": ("depends on the order of self.names or ()", ORDER),
+    "for one in frozenset([item]): pass": ("depends on the order of frozenset([item])", ORDER),
+    "for one in {x for x in item}: pass": ("depends on the order of {x for x in item}", ORDER),
+    "for one in self.names | {id}: pass": ("depends on the order of self.names | {id}", ORDER),
+    "for one in self.orders.keys() - {id}: pass": (
+        "depends on the order of self.orders.keys()",
+        ORDER,
+    ),
+    "for one in self.names.union(item): pass": ("depends on the order of self.names.union", ORDER),
+    "names = set(item)\nfor one in names: pass": ("depends on the order of names", ORDER),
+    "for o in self.orders.values():\n  for t in o.tags: pass": (
+        "depends on the order of o.tags",
+        ORDER,
+    ),
+    "for _, o in self.orders.items():\n  list(o.tags)": ("depends on the order of o.tags", ORDER),
+    "[one for one in self.names]": ("depends on the order of self.names", ORDER),
+    "{one: 1 for one in self.names}": ("depends on the order of self.names", ORDER),
+    "list(self.names)": ("depends on the order of self.names", ORDER),
+    "tuple({1, 2})": ("depends on the order of {1, 2}", ORDER),
+    "next(iter(self.names))": ("depends on the order of self.names", ORDER),
+    "','.join(self.names)": ("depends on the order of self.names", ORDER),
+    "[*self.names]": ("depends on the order of self.names", ORDER),
+    "first, second = self.names": ("depends on the order of self.names", ORDER),
+    "self.orders[id].lines += self.names": ("depends on the order of self.names", ORDER),
+    "self.orders[id].lines.extend(self.names)": ("depends on the order of self.names", ORDER),
+    "list(map(str, self.names))": ("depends on the order of self.names", ORDER),
+    "dict.fromkeys(self.names)": ("depends on the order of self.names", ORDER),
+    "enumerate(self.names)": ("depends on the order of self.names", ORDER),
+    "sorted(enumerate(self.names))": ("depends on the order of self.names", ORDER),
+    "names: set[str] = json.loads(id)\nlist(names)": ("depends on the order of names", ORDER),
+    "lists = collections.defaultdict(set)\nlist(lists[id])": (
+        "depends on the order of lists[id]",
+        ORDER,
+    ),
+    "first, rest = self.names, id\nlist(first)": ("depends on the order of first", ORDER),
+    "','.join(sorted([{id}, self.names])[0])": ("depends on the order of sorted([{id}", ORDER),
+    "yield from self.names": ("depends on the order of self.names", ORDER),
     "getattr(time, 'time')()": ("uses time.time ", TIME),
     "self.names.pop()": ("uses self.names.pop()", "remove min(self.names)"),
 }
@@ -208,7 +220,7 @@ for one in sorted(self.names): self.orders[one] = Order(one, 1)
 names = list(self.names)
 names.sort()
 ---
-sorted(name.upper() for name in self.names); sorted(list(self.names), key=len)
+sorted(name.upper() for name in self.names); sorted(sorted(self.names), key=len)
 ---
 len(self.names), sum(len(one) for one in self.names), any(self.names), max(self.names, default="")
 ---
@@ -333,7 +345,7 @@ def test_normal_code_passes(program: Program, body: str) -> None:
     assert refusal(program, body, before) == ""
 
 
-STATE = "each node has its own, and a restart begins anew; keep it in the machine's state"
+STATE = "it is not replicated, and a restart resets it; keep it in the machine's state"
 # What a program has around its write, the write, and what is said.
 PROGRAMS = {
     "a global variable that is set": (
@@ -341,7 +353,7 @@ PROGRAMS = {
     ),
     "a global variable that others set": (
         "RATE = 1\ndef tune():\n    global RATE\n    RATE = 2", "return RATE", "reads RATE",
-        "changes it, each node for itself; keep it in the machine's state",
+        "changes it on each node separately; keep it in the machine's state",
     ),
     "a module's variable": ("", "math.pi = 3", "changes math.pi", STATE),
     "a variable of the class": (
@@ -361,11 +373,11 @@ PROGRAMS = {
     "an item of a dict": ("RATES = {'a': [1]}", "RATES[id].sort()", "reads RATES ", "changes it"),
     "a dict that others change": (
         "RATES = {}\ndef tune(rate):\n    RATES['new'] = rate", "return RATES[id]", "reads RATES ",
-        "changes it, each node for itself",
+        "changes it on each node separately",
     ),
     "a list that others change": (
         "class Rates:\n    def tune(self, rate): RATES.append(rate)\nRATES = []", "return RATES[0]",
-        "reads RATES ", "changes it, each node for itself",
+        "reads RATES ", "changes it on each node separately",
     ),
     "a counter": ("IDS = itertools.count()", "next(IDS)", "changes IDS ", STATE),
     "an instance": (
@@ -373,34 +385,35 @@ PROGRAMS = {
         "IDS.next()", "changes self.last ", "through IDS.next): " + STATE,
     ),
     "a record": ("FIRST = Order('a', 1)", "FIRST.amount = 3", "changes FIRST.amount", STATE),
-    "shared dice": ("DICE = random.Random(3)", "DICE.random()", "uses DICE", "take self.random"),
+    "shared dice": ("DICE = random.Random(3)", "DICE.random()", "uses DICE", "use self.random"),
     "a lock": ("LOCK = threading.Lock()", "with LOCK: pass", "uses LOCK", "no place in the log"),
     "a dict of the class": (
         "class Base(Machine):\n    cache = {}\nMachine = Base", "self.cache[id] = 1",
         "changes self.cache[id]", STATE,
     ),
     "a frozen set": (
-        "STATES = frozenset({'a', 'b'})", "[one for one in STATES]", "takes the order of STATES",
-        "take sorted(STATES)",
+        "STATES = frozenset({'a', 'b'})", "[one for one in STATES]",
+        "depends on the order of STATES",
+        "use sorted(STATES)",
     ),
     "the start of the process": (
-        "STARTED = time.time()", "return STARTED", "uses time.time()", "through STARTED): each node"
+        "STARTED = time.time()", "return STARTED", "uses time.time()", "through STARTED): the time"
     ),
     "a setting": (
         "RATE = int(os.environ.get('RATE', '1'))", "return RATE", "uses os.environ",
-        "through RATE): each node may have another environment",
+        "through RATE): the environment differs between nodes",
     ),
     "a file that was read": (
         "RATES = pathlib.Path(__file__).read_text()", "return RATES",
-        "uses pathlib.Path(__file__).read_text()", "through RATES): each node has other files",
+        "uses pathlib.Path(__file__).read_text()", "through RATES): files differ between nodes",
     ),
     "what a function made at the start": (
         "def load(): return os.environ.get('RATE')\nRATE = load()", "return RATE",
-        "uses os.environ ", "through RATE, load): each node may have another environment",
+        "uses os.environ ", "through RATE, load): the environment differs between nodes",
     ),
     "a function": (
         "def stamp(): return time.time()\ndef price(n): return stamp()", "price(amount)",
-        "uses time.time()", "through price, stamp): each node would have another time",
+        "uses time.time()", "through price, stamp): the time differs between nodes",
     ),
     "a cached function": (
         "@functools.cache\ndef rate(): return open('rate').read()", "rate()", "uses open()",
@@ -436,10 +449,11 @@ PROGRAMS = {
     ),
     "a value that may be missing": (
         "class Base(Machine):\n    first: Order | None\nMachine = Base", "list(self.first.tags)",
-        "takes the order of self.first.tags", ORDER,
+        "depends on the order of self.first.tags", ORDER,
     ),
     "what a dict may have": (
-        "", "list(self.orders.get(id).tags)", "takes the order of self.orders.get(id).tags", ORDER
+        "", "list(self.orders.get(id).tags)",
+        "depends on the order of self.orders.get(id).tags", ORDER
     ),
     "a lambda of the module": (
         "now = lambda: time.time()", "now()", "uses time.time()", "through now)"
@@ -470,7 +484,7 @@ PROGRAMS = {
         "from typing import TypeVar\nM = TypeVar('M')\n"
         "class Stock(Machine):\n    items: set[str]\n"
         "class Base(Machine):\n    def other(self, machine: type[M]) -> M: ...\nMachine = Base",
-        "list(self.other(Stock).items)", "takes the order of self.other(Stock).items", ORDER,
+        "list(self.other(Stock).items)", "depends on the order of self.other(Stock).items", ORDER,
     ),
     "the method above": (
         "class Base(Machine):\n    def add(self): return time.time()\nMachine = Base",
@@ -486,15 +500,15 @@ PROGRAMS = {
     "an inner function": ("", "def now(): return time.time()\nnow()", "uses time.time()", "now"),
     "a set for a parameter": (
         "def join(names, sep):\n    return sep.join(names)", "join(self.names, ',')",
-        "takes the order of names", "through join)",
+        "depends on the order of names", "through join)",
     ),
     "a set for a method's parameter": (
         "class Base(Machine):\n    def first(self, *, names): return [*names][0]\nMachine = Base",
-        "self.first(names={id, item})", "takes the order of names", "through self.first)",
+        "self.first(names={id, item})", "depends on the order of names", "through self.first)",
     ),
     "a set that is returned": (
         "def both(a, b): return {a, b}", "[one for one in both(id, item)]",
-        "takes the order of both(id, item)", "take sorted(both(id, item))",
+        "depends on the order of both(id, item)", "use sorted(both(id, item))",
     ),
     "a lambda": ("", "sorted([1], key=lambda _: random.random())", "uses random.random()", DICE),
 }  # fmt: skip
@@ -517,7 +531,7 @@ def test_it_follows_the_program_and_no_library(program: Program) -> None:
     name = rates.__name__
     for before, inside in ((f"import {name} as rates", ""), ("", f"import {name} as rates\n")):
         said = refusal(program, inside + "return rates.now()", before + "\n")
-        assert "(rates.py:3, through rates.now): each node would have another time" in said
+        assert "(rates.py:3, through rates.now): the time differs between nodes" in said
         said = refusal(program, inside + "return rates.TABLE", before + "\n")
         assert f"line 5 of {name} changes it" in said
     said = refusal(program, "return now()", f"from {name} import now\n")
@@ -532,7 +546,7 @@ def test_each_mistake_is_told(program: Program) -> None:
     assert [line.split(" (")[0] for line in lines] == [
         "orders.add uses time.time()",
         "orders.add uses random.random()",
-        "orders.add takes the order of self.names",
+        "orders.add depends on the order of self.names",
         "orders.add uses print()",
     ]
 
@@ -601,7 +615,7 @@ def logged(function):
         f"{HEAD}{before}class Orders(Machine):\n    names: set[str]\n    @logged\n"
         "    def add(self):\n        return list(self.names)\n"
     )
-    with pytest.raises(ConfigError, match=r"orders.add takes the order of self.names"):
+    with pytest.raises(ConfigError, match=r"orders.add depends on the order of self.names"):
         check_pure(module.Orders.add, "orders.add")
 
 
@@ -633,7 +647,7 @@ def pay(order): return order.amount
 
 @pytest.mark.parametrize("reason", ["", " ", None])
 def test_a_function_that_is_fine_has_a_reason(reason: Any) -> None:
-    with pytest.raises(ConfigError, match="asks for a reason"):
+    with pytest.raises(ConfigError, match="needs a reason"):
         pure(reason=reason)
 
 

@@ -85,7 +85,7 @@ def test_a_handler_table_works_as_well(cluster: Cluster) -> None:
 
 
 def test_handlers_are_looked_at_too(cluster: Cluster) -> None:
-    with pytest.raises(ConfigError, match=r"note uses time.time\(\).*; take node.now\(\)"):
+    with pytest.raises(ConfigError, match=r"note uses time.time\(\).*; use node.now\(\)"):
         cluster.handlers["note"] = [do_note, "we", 0, 0]
 
 

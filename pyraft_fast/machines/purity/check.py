@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import logging
 import sys
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -11,25 +12,49 @@ from typing import Any, Final
 
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines.purity.excuses import is_excused
-from pyraft_fast.machines.purity.lookup import Use
+from pyraft_fast.machines.purity.lookup import Finding, Use
 from pyraft_fast.machines.purity.reading import Reader, cells_of
-from pyraft_fast.machines.purity.values import Value
-from pyraft_fast.worker.fingerprint import DEFINITIONS_MAX, is_program, package
+from pyraft_fast.machines.purity.sources import is_own
+from pyraft_fast.machines.purity.values import Value, known
+from pyraft_fast.worker.fingerprint import DEFINITIONS_MAX, package
 
-FINDINGS_MAX: Final = 20  # that one error names
+logger = logging.getLogger(__name__)
+
+FINDINGS_MAX: Final = 20  # per write
 
 
 def check_pure(function: Callable[..., Any], command: str, owner: type | None = None) -> None:
-    """Raise ConfigError, naming `command`, where `function` cannot do the same on every node.
+    """Raise ConfigError, naming `command`, if `function` is not deterministic."""
+    enforce(command, examine(function, owner))
 
-    Call it when the program's modules are imported: what they define later is not found. `owner`
-    is the class that `self` is of; without it the function's own name must lead there.
+
+def enforce(command: str, findings: list[Finding]) -> None:
+    """Raise ConfigError for the findings that are certain, and log the others."""
+    for finding in findings:
+        if not finding.is_certain:
+            logger.warning("%s %s", command, finding.text)
+    if errors := [f"{command} {one.text}" for one in findings if one.is_certain]:
+        raise ConfigError("\n".join(errors))
+
+
+def examine(function: Callable[..., Any], owner: type | None = None) -> list[Finding]:
+    """Find what may differ between nodes in `function` and in the code that it uses.
+
+    Call this once the program's modules are imported: later definitions are not seen. `owner` is
+    the class of `self`; by default it is derived from the function's qualified name.
     """
+    while isinstance(function, functools.partial):
+        function = function.func
+    if isinstance(type(function).__call__, FunctionType):
+        function = MethodType(type(function).__call__, function)
     home = package(str(getattr(function, "__module__", None)))
     kind = owner or _owner_of(function)
-    found: dict[Any, str] = {}
+    given = {} if kind is None else {"self": Value(kind)}
+    if isinstance(function, MethodType):
+        given = {"self": known(function.__self__)}
+    found: dict[Any, Finding] = {}
     seen: set[Any] = set()
-    waiting = deque([Use(function, {} if kind is None else {"self": Value(kind)}, ())])
+    waiting = deque([Use(function, given, ())])
     while waiting and len(seen) < DEFINITIONS_MAX:
         use = waiting.popleft()
         code = getattr(use.code, "__code__", None)
@@ -38,14 +63,11 @@ def check_pure(function: Callable[..., Any], command: str, owner: type | None = 
         seen.add(use.key)
         waiting.extend(_inside(use))
         module = _module_of(use.code)
-        if is_program(module, home):
+        if is_own(module, home):
             reader = Reader(module, home, use.trail, found)
             reader.read(use)
             waiting.extend(reader.uses)
-    if found:
-        raise ConfigError(
-            "\n".join(f"{command} {said}" for said in [*found.values()][:FINDINGS_MAX])
-        )
+    return sorted(found.values(), key=lambda one: not one.is_certain)[:FINDINGS_MAX]
 
 
 def _module_of(code: Any) -> str:

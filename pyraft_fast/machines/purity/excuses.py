@@ -22,12 +22,12 @@ def pure(*, reason: str) -> Callable[[FunctionT], FunctionT]:
     Neither its code nor what it calls is looked at, before a write runs or while it does.
     """
     if not isinstance(reason, str) or not reason.strip():
-        raise ConfigError('pure() asks for a reason: @pure(reason="only logs how long it took")')
+        raise ConfigError('pure() needs a reason: @pure(reason="only logs how long it took")')
 
     def mark(function: FunctionT) -> FunctionT:
         plain = inspect.unwrap(getattr(function, "__func__", function))
         if not isinstance(plain, FunctionType):
-            raise ConfigError(f"pure() marks functions, and {function!r} is none")
+            raise ConfigError(f"pure() marks functions, not {function!r}")
         _excused[id(plain.__code__)] = plain.__code__
         return function
 

@@ -17,7 +17,7 @@ from typing import Any, ClassVar, Final, NamedTuple, get_origin
 
 from pyraft_fast.machines.machine import Command
 from pyraft_fast.machines.purity.rules import FUNCTIONS, OUTSIDE, Rule, name_of, rule_of
-from pyraft_fast.machines.purity.sources import changes_in, source_of
+from pyraft_fast.machines.purity.sources import changes_in, is_own, source_of
 from pyraft_fast.machines.purity.values import (
     CONTAINERS,
     UNKNOWN,
@@ -27,11 +27,17 @@ from pyraft_fast.machines.purity.values import (
     is_data,
     known,
 )
-from pyraft_fast.worker.fingerprint import is_program
 
 IMPORTS_MAX: Final = 20  # through which a name is followed to its module
 TEXT_CHARACTERS_MAX: Final = 50  # of an expression that is shown
 CONSTANTS: Final = (int, float, complex, str, bytes, tuple, type(None), enum.Enum)
+
+
+class Finding(NamedTuple):
+    """A problem in a write: what it does, where, why that matters and what to do instead."""
+
+    text: str
+    is_certain: bool  # if not, the program gets a warning and starts
 
 
 class Use(NamedTuple):
@@ -55,7 +61,7 @@ class Lookup:
     """Names in one module. `home` is the program's package, `found` has the mistakes by place."""
 
     def __init__(
-        self, module: str, home: str, trail: tuple[str, ...], found: dict[Any, str]
+        self, module: str, home: str, trail: tuple[str, ...], found: dict[Any, Finding]
     ) -> None:
         self.module = module
         self.home = home
@@ -72,15 +78,17 @@ class Lookup:
 
     def is_own(self, module: Any) -> bool:
         """Whether a module belongs to the program."""
-        return isinstance(module, str) and is_program(module, self.home)
+        return isinstance(module, str) and is_own(module, self.home)
 
-    def say(self, verb: str, what: ast.AST, rule: Rule, more: str = "") -> None:
+    def say(
+        self, verb: str, what: ast.AST, rule: Rule, more: str = "", is_certain: bool = True
+    ) -> None:
         """Note a mistake; of those that begin at one place, the first."""
         line, column = getattr(what, "lineno", 0), getattr(what, "col_offset", 0)
         through = f", through {', '.join(self.trail)}" if self.trail else ""
         place = f"{self.file}:{line}{through}"
         said = f"{verb} {text_of(what)}{more} ({place}): {rule.why}; {rule.instead}"
-        self.found.setdefault((self.file, line, column), said)
+        self.found.setdefault((self.file, line, column, is_certain), Finding(said, is_certain))
 
     def name(self, node: ast.Name, call: ast.Call | None = None) -> Value:
         """Read a name; `call` is the call of what it stands for, if it is called."""
@@ -126,7 +134,7 @@ class Lookup:
         if found is None:
             return UNKNOWN
         if not is_class and is_data(found) and not isinstance(found, CONTAINERS):
-            return Value(type(found))  # an instance may have another
+            return Value(type(found))  # an instance may override it
         return self.use(node, known(found, owner), call)
 
     def of_module(
@@ -135,15 +143,15 @@ class Lookup:
         """Read what a module has. A variable of the program must be the same everywhere, always."""
         value = self.use(node, known(found), call)
         for _ in range(IMPORTS_MAX):
-            is_refused = not value.is_known
-            if is_refused or isinstance(found, logging.Logger) or not self.is_own(module):
+            is_settled = not value.is_known  # already reported, or the node itself
+            if is_settled or isinstance(found, logging.Logger) or not self.is_own(module):
                 return value
             source = source_of(module)
             if name not in source.imports:
                 break
             module, name = source.imports[name]
         if is_data(found) and name in changes_in(module) and node is not self.changed:
-            why = f"line {changes_in(module)[name]} of {module} changes it, each node for itself"
+            why = f"line {changes_in(module)[name]} of {module} changes it on each node separately"
             self.say("reads", node, OUTSIDE._replace(why=why))
         elif name in source.values:
             self.uses.append(Use((module, name), {}, (*self.trail, name)))

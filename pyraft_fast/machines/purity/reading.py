@@ -9,19 +9,17 @@ from __future__ import annotations
 
 import ast
 import collections
-import decimal
-import fractions
-import functools
+import dataclasses
 import inspect
 import itertools
-import math
 import sys
 from collections import abc
 from types import FunctionType, ModuleType
 from typing import Any, Final, TypeVar, get_args
 
+from pyraft_fast.machines.purity import order
 from pyraft_fast.machines.purity.lookup import Lookup, Use, text_of
-from pyraft_fast.machines.purity.rules import HASH, ORDER, OUTSIDE
+from pyraft_fast.machines.purity.rules import HASH, ORDER, OUTSIDE, ROUNDING, TIES, Rule
 from pyraft_fast.machines.purity.sources import (
     Function,
     changed_by,
@@ -34,24 +32,19 @@ from pyraft_fast.machines.purity.values import (
     UNKNOWN,
     Value,
     annotated,
+    arithmetic,
     container,
+    either,
     hints_of,
     is_data,
     known,
 )
 
-# What makes the same of a set in any order; what hands the order on; what lets it decide.
-ANY_ORDER: Final = {
-    sorted, len, sum, min, max, any, all, set, frozenset, bool, isinstance, math.fsum, math.prod,
+SEQUENCES: Final = {sorted, list, tuple, iter, reversed, filter}  # yield their argument's items
+LOGGING: Final = {
+    "debug", "info", "warning", "error", "exception", "critical", "log_debug", "log_info",
+    "log_warn", "log_error",
 }  # fmt: skip
-KEEPS_ORDER: Final = {list, tuple, iter, map, filter, itertools.chain}
-TAKES_ORDER: Final = {
-    enumerate, zip, next, dict, collections.deque, collections.OrderedDict, functools.reduce,
-    itertools.accumulate, itertools.islice, itertools.product, itertools.combinations,
-}  # fmt: skip
-TAKING_METHODS: Final = {"join", "extend", "fromkeys"}
-SEQUENCES: Final = {sorted, list, tuple, iter, reversed, filter}  # of the items of another one
-SAME_HASH: Final = (int, float, complex, decimal.Decimal, fractions.Fraction)
 # Python calls these without their names being there.
 CALLED: Final = {"__init__", "__post_init__", "__call__", "__enter__", "__exit__"}
 
@@ -59,13 +52,39 @@ CALLED: Final = {"__init__", "__post_init__", "__call__", "__enter__", "__exit__
 class Reader(Lookup):
     """Reads a function, a class or the value of a variable."""
 
-    sorted: frozenset[str] = frozenset()  # lists on which a function calls `sort`
+    sorts: tuple[ast.Call, ...] = ()  # the function's calls of `.sort()`
+    is_message = False  # inside a log line or an exception, whose text is never stored
+
+    # The order of sets
 
     def say_order(self, node: ast.expr) -> None:
-        """Note that the order of a set decides."""
+        """Report that a set is iterated where its order matters."""
         text = text_of(node)
-        rule = ORDER if text.endswith("...") else ORDER._replace(instead=f"take sorted({text})")
-        self.say("takes the order of", node, rule)
+        rule = ORDER if text.endswith("...") else ORDER._replace(instead=f"use sorted({text})")
+        self.say("depends on the order of", node, rule)
+
+    def check_order(self, items: Value, rule: Rule = ORDER, is_certain: bool = True) -> None:
+        """Report a sequence that got its order from a set."""
+        if items.order_from is None:
+            return
+        node, source = items.order_from
+        if source.item().is_a(*order.SAME_HASH):  # no seed: equal Pythons agree on the order
+            why = "the order of a set of numbers may change with the Python version"
+            rule, is_certain = rule._replace(why=why), False
+        verb = "depends on the order of" if is_certain else "may depend on the order of"
+        self.say(verb, node, rule, is_certain=is_certain)
+
+    def check_text(self, node: ast.expr, value: Value) -> None:
+        """Report a value that is turned into text and contains a set."""
+        found = order.set_inside(value.kind)
+        if found is not None and not self.is_message:
+            rule = ORDER._replace(instead="format sorted(...) of the set")
+            self.check_order(Value(order_from=(node, found)), rule)
+
+    def check_stored(self, node: ast.expr, value: Value, declared: Value) -> None:
+        """Report a set that is put where a list is declared: it would be stored in its order."""
+        if declared.is_a(list, tuple):
+            self.check_order(_items_of(node, value))
 
     # Definitions
 
@@ -104,8 +123,8 @@ class Reader(Lookup):
         self.names.update(given)
         self.own = names_in(function.__code__)
         self.cells = cells_of(function)
-        methods = [node for node in ast.walk(tree) if isinstance(node, ast.Attribute)]
-        self.sorted = frozenset(ast.unparse(one.value) for one in methods if one.attr == "sort")
+        calls = [node for node in ast.walk(tree) if isinstance(node, ast.Call)]
+        self.sorts = tuple(one for one in calls if getattr(one.func, "attr", "") == "sort")
         self.body(tree)
 
     def body(self, tree: Function) -> None:
@@ -118,10 +137,18 @@ class Reader(Lookup):
         for node in [*getattr(tree, "decorator_list", ()), *tree.args.defaults]:
             self.value(node)
         kept = self.names
-        names = [node.arg for node in ast.walk(tree.args) if isinstance(node, ast.arg)]
-        self.names = {**kept, **dict.fromkeys(names, UNKNOWN)}
+        parameters = [node for node in ast.walk(tree.args) if isinstance(node, ast.arg)]
+        self.names = {**kept, **{one.arg: self.annotation(one.annotation) for one in parameters}}
         self.body(tree)
         self.names = kept
+
+    def annotation(self, node: ast.expr | None) -> Value:
+        """A value of the type that an annotation inside a function names."""
+        if not isinstance(node, ast.Subscript):
+            return UNKNOWN if node is None else self.value(node).instance
+        parts = node.slice.elts if isinstance(node.slice, ast.Tuple) else [node.slice]
+        outer = self.value(node.value).instance
+        return outer if outer is UNKNOWN else container(outer.origin, *map(self.annotation, parts))
 
     # Statements
 
@@ -133,16 +160,16 @@ class Reader(Lookup):
             case ast.ClassDef() | ast.Global() | ast.Nonlocal():
                 pass
             case ast.Assign():
-                first = node.targets[0]
-                value = self.value(node.value, free=ast.unparse(first) in self.sorted)
-                if value.is_set and isinstance(first, ast.Tuple) and len(first.elts) > 1:
-                    self.say_order(node.value)
-                for target in node.targets:
-                    self.store(target, value)
+                self.assign(node)
+            case ast.Raise() | ast.Assert():
+                was_message, self.is_message = self.is_message, True
+                for part in ast.iter_child_nodes(node):
+                    self.statement(part)
+                self.is_message = was_message
             case ast.AnnAssign():
-                if node.value is not None:
-                    self.value(node.value)
-                self.store(node.target, self.value(node.annotation).instance)
+                value = UNKNOWN if node.value is None else self.value(node.value)
+                declared = self.annotation(node.annotation)
+                self.store(node.target, value if value.is_set and not declared.is_set else declared)
             case ast.AugAssign():
                 if self.value(node.value).is_set and isinstance(node.op, ast.Add):
                     self.say_order(node.value)
@@ -151,7 +178,7 @@ class Reader(Lookup):
                     self.say("changes", node.target, OUTSIDE)
                 self.store(node.target, value)
             case ast.For() | ast.AsyncFor():
-                self.store(node.target, self.iterate(node.iter))
+                self.store(node.target, self.iterate(node.iter).item())
                 for child in [*node.body, *node.orelse]:
                     self.statement(child)
             case ast.Import() | ast.ImportFrom():
@@ -165,6 +192,21 @@ class Reader(Lookup):
             case _:
                 for part in ast.iter_child_nodes(node):
                     self.statement(part)
+
+    def assign(self, node: ast.Assign) -> None:
+        """Read an assignment. `names = list(a_set)` is fine if the function sorts `names`."""
+        first = node.targets[0]
+        sorts = [one for one in self.sorts if ast.unparse(one.func) == f"{ast.unparse(first)}.sort"]
+        value = self.value(node.value, free=bool(sorts))
+        if sorts and all(order.can_tie(one, value.item()) for one in sorts):
+            self.check_order(value, TIES)
+        value = dataclasses.replace(value, order_from=None)
+        if value.is_set and isinstance(first, ast.Tuple | ast.List) and len(first.elts) > 1:
+            self.say_order(node.value)
+        for target in node.targets:
+            self.store(target, value)
+            if value.is_set and isinstance(target, ast.Attribute | ast.Subscript):
+                self.check_stored(node.value, value, self.value(target))
 
     def take_in(self, node: ast.Import | ast.ImportFrom) -> None:
         """What a function imports itself. A module that is not there yet is known by its name."""
@@ -226,8 +268,12 @@ class Reader(Lookup):
                 self.store(node.target, value)
                 return value
             case ast.Starred() | ast.YieldFrom():
-                self.iterate(node.value, free)
-                return UNKNOWN
+                items = self.iterate(node.value, free)
+                return Value(items.item().kind, order_from=items.order_from)
+            case ast.FormattedValue():
+                self.check_text(node.value, self.value(node.value))
+                self.value(node.format_spec or ast.Constant(""))
+                return Value(str)
             case ast.Lambda():
                 self.inner(node)
                 return UNKNOWN
@@ -241,34 +287,43 @@ class Reader(Lookup):
         match node:
             case ast.Set() | ast.List() | ast.Tuple():
                 items = [self.value(one, free or isinstance(node, ast.Set)) for one in node.elts]
-                if isinstance(node, ast.Tuple):
-                    has_more = any(isinstance(one, ast.Starred) for one in node.elts)
-                    return Value(tuple) if has_more else container(tuple, *items)
-                return container(set if isinstance(node, ast.Set) else list, *items[:1])
+                if isinstance(node, ast.Set):
+                    return container(set, *items[:1])
+                has_more = any(isinstance(one, ast.Starred) for one in node.elts)
+                if isinstance(node, ast.Tuple) and not has_more:
+                    return container(tuple, *items)
+                return _ordered_like(container(list, *items[:1]), items)
+            case ast.Dict() if node.keys and all(node.keys):
+                keys = [self.value(one) for one in filter(None, node.keys)]
+                values = [self.value(one) for one in node.values]
+                is_uniform = len({one.origin for one in values}) == 1
+                return container(dict, either(*keys), either(*values) if is_uniform else UNKNOWN)
             case ast.BinOp():
-                both = self.value(node.left), self.value(node.right)
-                has_set = any(one.is_a(abc.Set) for one in both)
-                is_plain = isinstance(node.op, ast.BitAnd | ast.BitOr | ast.BitXor | ast.Sub)
-                return Value(set) if has_set and is_plain else UNKNOWN
+                left, right = self.value(node.left), self.value(node.right)
+                if isinstance(node.op, ast.Mod) and left.is_a(str):
+                    self.check_text(node.right, right)
+                return arithmetic(left, node.op, right)
+            case ast.UnaryOp():
+                operand = self.value(node.operand)
+                return Value(bool if isinstance(node.op, ast.Not) else operand.kind)
             case ast.BoolOp() | ast.IfExp():
                 parts = node.values if isinstance(node, ast.BoolOp) else [node.body, node.orelse]
                 if isinstance(node, ast.IfExp):
                     self.value(node.test)
-                found = [self.value(part, free) for part in parts]
-                return next((one for one in found if one.is_set), UNKNOWN)
+                return either(*(self.value(part, free) for part in parts))
             case _:
                 for child in ast.iter_child_nodes(node):
                     self.statement(child)
-                return UNKNOWN
+                return Value(bool) if isinstance(node, ast.Compare) else UNKNOWN
 
     def iterate(self, node: ast.expr, free: bool = False) -> Value:
-        """Read an expression that is iterated, and say what it yields."""
+        """Read an expression that is iterated, and return its items as a list."""
         value = self.value(node, free)
         if not free and value.is_set:
             self.say_order(node)
         if isinstance(value.held, abc.Iterator):
             self.say("changes", node, OUTSIDE)
-        return value.item()
+        return _items_of(node, value) if free else container(list, value.item())
 
     def comprehension(
         self, node: ast.ListComp | ast.GeneratorExp | ast.SetComp | ast.DictComp, free: bool
@@ -277,14 +332,20 @@ class Reader(Lookup):
         kept = self.names
         self.names = dict(kept)
         kind = {ast.SetComp: set, ast.DictComp: dict}.get(type(node), list)
+        sources = []
         for part in node.generators:
-            self.store(part.target, self.iterate(part.iter, free or kind is set))
+            sources.append(self.iterate(part.iter, free or kind is set))
+            self.store(part.target, sources[-1].item())
             for condition in part.ifs:
                 self.value(condition)
         parts = [node.key, node.value] if isinstance(node, ast.DictComp) else [node.elt]
         values = [self.value(part) for part in parts]
         self.names = kept
-        return container(kind, *values)
+        result = _ordered_like(container(kind, *values), sources)
+        conditions = [one for part in node.generators for one in part.ifs]
+        if any(map(order.is_stateful, [*parts, *conditions])):
+            self.check_order(result)
+        return container(set, *values) if kind is set else result
 
     def call(self, node: ast.Call, free: bool) -> Value:
         """Read a call."""
@@ -302,26 +363,75 @@ class Reader(Lookup):
         else:
             target = self.value(node.func)
         function = None if is_data(target.held) else target.held
-        values: list[Value] = []
-        for one in node.args:
-            if function in ANY_ORDER or base.is_set:
-                values.append(self.value(one, free=True))
-            elif function in KEEPS_ORDER:
-                values.append(container(list, self.iterate(one, free)))
-            elif function in TAKES_ORDER or method in TAKING_METHODS:
-                values.append(container(list, self.iterate(one)))
-            else:
-                values.append(self.value(one))
+        was_message = self.is_message
+        self.is_message |= method in LOGGING
+        values = [self.argument(one, function, base, method, free) for one in node.args]
         named = {one.arg: self.value(one.value) for one in node.keywords}
+        self.check_arguments(node, function, values, named)
+        self.is_message = was_message
         if isinstance(function, FunctionType):
             self.hand_over(node, target, values, named)
-        if function is hash and not any(one.is_a(*SAME_HASH) for one in values):
+        if function is hash and not any(one.is_a(*order.SAME_HASH) for one in values):
             self.say("uses", node, HASH)
         if method == "pop" and base.is_set:
             text = ast.unparse(node.func).removesuffix(".pop")
             self.say("uses", node, ORDER._replace(instead=f"remove min({text})"))
+        if method == "from_iterable" and base.held is itertools.chain and values:
+            items = _items_of(node.args[0], values[0].item())
+            if not free:
+                self.check_order(items)
+            return items
         result = base.result(method)
+        if result.kind is object and method in ("get", "pop", "setdefault") and len(values) == 2:
+            return values[1] if values[1].is_set else UNKNOWN
         return self.result(node, function, values) if result is UNKNOWN else result
+
+    def argument(
+        self, node: ast.expr, function: Any, base: Value, method: str, free: bool
+    ) -> Value:
+        """Read a positional argument. `base` and `method` are set for a call of a method."""
+        if function in order.COMPARES or function in order.ADDS_UP:
+            return self.value(node, free=True)  # see `check_arguments`
+        if function in order.IGNORES_ORDER or base.is_set:
+            return self.value(node, free=True)
+        if function in order.KEEPS_ORDER:
+            return self.iterate(node, free)
+        if function in order.SHOWS_ORDER or method in order.METHODS_SHOWING_ORDER:
+            return self.iterate(node)
+        value = self.value(node)
+        if function is collections.Counter or (method == "update" and base.is_a(abc.Mapping)):
+            # The keys get the order of the set. A counter is often used only to look them up.
+            is_counter = function is collections.Counter or base.is_a(collections.Counter)
+            self.check_order(_items_of(node, value), is_certain=not is_counter)
+        return value
+
+    def check_arguments(
+        self, node: ast.Call, function: Any, values: list[Value], named: dict[Any, Value]
+    ) -> None:
+        """Report calls that let the order of a set show through ties, rounding or text."""
+        placed = list(zip(node.args, values, strict=True))
+        keywords = {one.arg: (one.value, named[one.arg]) for one in node.keywords}
+        if function in order.COMPARES and placed:
+            is_direct = function in (min, max) and len(placed) > 1  # max(a_set, other, key=len)
+            items = _ordered_like(UNKNOWN, values) if is_direct else _items_of(*placed[-1])
+            if order.can_tie(node, items.item()):
+                self.check_order(items, TIES)
+        elif function in order.ADDS_UP and placed:
+            items = _items_of(*placed[0])
+            if any(one.is_a(list, tuple) for one in (items.item(), *values[1:])):
+                self.check_order(items)
+            elif not items.item().is_a(*order.EXACT):
+                self.check_order(items, ROUNDING, items.item().is_a(float, complex))
+        elif function in order.FORMATS and not keywords.keys() & {"default", "order", "cls"}:
+            for argument in (*placed, *keywords.values()):
+                self.check_text(*argument)
+        elif function in order.FORMATS and named.get("default", UNKNOWN).held in (list, str):
+            for argument in placed:
+                self.check_text(*argument)
+        elif isinstance(function, type):
+            hints = hints_of(function)
+            for name, argument in (*zip(hints, placed, strict=False), *keywords.items()):
+                self.check_stored(*argument, annotated(hints.get(str(name))))
 
     def hand_over(
         self, node: ast.Call, target: Value, values: list[Value], named: dict[Any, Value]
@@ -332,7 +442,7 @@ class Reader(Lookup):
         given = {
             name: value
             for name, value in {**dict(zip(names, values, strict=False)), **named}.items()
-            if value.is_lasting or (value.is_set and name not in hints)
+            if value.is_lasting or (value.is_set and not annotated(hints.get(name)).is_set)
         }
         if given:
             self.follow(node.func, target, given)
@@ -347,8 +457,19 @@ class Reader(Lookup):
         if function is getattr and len(values) > 1 and isinstance(node.args[1], ast.Constant):
             name = ast.Attribute(node.args[0], str(node.args[1].value), ast.Load())
             return self.member(ast.copy_location(name, node), first)
-        if function in SEQUENCES:
-            return container(list, first.item())
+        if function is map and values and isinstance(node.args[0], ast.Name | ast.Attribute):
+            mapped = self.value(node.args[0]).held
+            item = UNKNOWN if is_data(mapped) else self.result(node, mapped, [])
+            return _ordered_like(container(list, item), values)
+        if function in SEQUENCES or function in order.KEEPS_ORDER:
+            item = values[-1].item() if values and function is not map else UNKNOWN
+            return _ordered_like(container(list, item), [] if function is sorted else values)
+        if function in (set, frozenset):
+            return container(function, first.item())
+        if function in (len, ord) or (function is round and len(values) == 1):
+            return Value(int)
+        if function in (abs, round):
+            return Value(first.kind)
         if function is collections.defaultdict:
             return container(dict, UNKNOWN, first.instance)
         if isinstance(function, type):
@@ -361,6 +482,18 @@ class Reader(Lookup):
         if hint is None and self.is_own(function.__module__) and _returns_set(function):
             return Value(set)
         return annotated(hint)
+
+
+def _items_of(node: ast.expr, value: Value) -> Value:
+    """The items of a value as a list, which remembers if a set ordered it."""
+    order_from = (node, value) if value.is_set else value.order_from
+    return Value(container(list, value.item()).kind, order_from=order_from)
+
+
+def _ordered_like(value: Value, sources: list[Value]) -> Value:
+    """A sequence that inherits its order from `sources`."""
+    order_from = next((one.order_from for one in sources if one.order_from), None)
+    return dataclasses.replace(value, order_from=order_from)
 
 
 def cells_of(function: FunctionType) -> dict[str, Any]:
@@ -378,4 +511,8 @@ def _returns_set(function: FunctionType) -> bool:
     """Whether a function returns what is written as a set."""
     nodes = ast.walk(tree_of(function) or ast.Pass())
     returned = [node.value for node in nodes if isinstance(node, ast.Return)]
-    return any(isinstance(one, ast.Set | ast.SetComp) for one in returned)
+    return any(
+        isinstance(one, ast.Set | ast.SetComp)
+        or (isinstance(one, ast.Call) and ast.unparse(one.func) in ("set", "frozenset"))
+        for one in returned
+    )

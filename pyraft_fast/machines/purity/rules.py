@@ -22,12 +22,20 @@ SYSTEM: Final = Rule(
     "do that in the caller and pass the result as an argument",
 )
 HASH: Final = Rule(
-    "text, bytes and most objects have another hash in every process", "take zlib.crc32 or hashlib"
+    "the hashes of strings and most objects differ between processes", "use zlib.crc32 or hashlib"
 )
 OUTSIDE: Final = Rule(
-    "each node has its own, and a restart begins anew", "keep it in the machine's state"
+    "it is not replicated, and a restart resets it", "keep it in the machine's state"
 )
-ORDER: Final = Rule("a set has another order on every node", "take sorted(...)")
+ORDER: Final = Rule("the order of a set differs between nodes", "use sorted(...)")
+TIES: Final = Rule(
+    "ties are broken by the order of the set, which differs between nodes",
+    "sort it first, or end the key with the item itself, as in key=lambda x: (len(x), x)",
+)
+ROUNDING: Final = Rule(
+    "floats round differently in a different order, and the order of a set differs between nodes",
+    "sort it first, or use math.fsum",
+)
 
 # `time.*` is all that lies in `time`, and `time.gmtime:1` is fine with one argument. The longest
 # name that fits counts. A class stands for making an instance, and for one that a module has.
@@ -36,34 +44,34 @@ _TABLE: Final[tuple[tuple[Rule | None, str], ...]] = (
         time.strptime time.struct_time random.Random.* numpy.random._generator.Generator.*
         secrets.compare_digest os.path.* os.fspath os.fsencode os.fsdecode os.strerror
     """),
-    (Rule("each node would have another time", "take self.now"), """
+    (Rule("the time differs between nodes", "use self.now"), """
         time.* time.gmtime:1 time.strftime:2 datetime.datetime.now datetime.datetime.utcnow
         datetime.datetime.today datetime.date.today django.utils.timezone.now
     """),
-    (Rule("each node may be in another time zone", "name one, such as datetime.timezone.utc"), """
+    (Rule("nodes may be in different time zones", "name one, such as datetime.timezone.utc"), """
         time.localtime time.mktime time.ctime time.asctime datetime.datetime.astimezone:1
         datetime.datetime.fromtimestamp:2
     """),
-    (Rule("every node would stand still", "wait in the caller"), "time.sleep"),
-    (Rule("each node would draw another number", "take self.random"), """
+    (Rule("it would block every node", "wait in the caller"), "time.sleep"),
+    (Rule("each node would draw a different number", "use self.random"), """
         random.* random.Random:1 numpy.random.* numpy.random.default_rng:1 os.urandom os.getrandom
     """),
     (Rule(
-        "each node would make another id",
-        "take uuid.UUID(int=self.random.getrandbits(128), version=4), or an id from the caller",
+        "each node would generate a different id",
+        "use uuid.UUID(int=self.random.getrandbits(128), version=4), or an id from the caller",
     ), "uuid.uuid1 uuid.uuid4 uuid.uuid6 uuid.uuid7 uuid.getnode"),
     (Rule(
-        "each node would make another one", "let the caller make it and pass it as an argument"
+        "each node would get a different one", "let the caller make it and pass it as an argument"
     ), "secrets.*"),
-    (Rule("each node may have another environment", "pass the value as an argument"), """
+    (Rule("the environment differs between nodes", "pass the value as an argument"), """
         os.environ os._Environ os._Environ.* os.getenv os.getenvb sys.argv platform.*
     """),
     (SYSTEM, "os.* signal.* subprocess.* multiprocessing.* psutil.*"),
-    (Rule("every node would end, and again after its restart", "raise an error"), """
+    (Rule("every node would exit, and again after a restart", "raise an error"), """
         sys.exit os._exit os.abort
     """),
     (Rule(
-        "each node has other files, and a restart runs the write again",
+        "files differ between nodes, and a restart runs the write again",
         "do that in the caller or in a callback",
     ), """
         builtins.open io.open os.open os.listdir os.scandir os.walk os.stat os.lstat os.getcwd
@@ -72,7 +80,7 @@ _TABLE: Final[tuple[tuple[Rule | None, str], ...]] = (
         os.path.abspath pathlib.Path.* shutil.* tempfile.* glob.* sqlite3.* io.TextIOWrapper
     """),
     (Rule(
-        "every node would do that, again at a restart, and get other answers",
+        "every node would do that, again at a restart, with different results",
         "do that in the caller, or in a callback of the leader, and pass the result as an argument",
     ), """
         socket.* ssl.* select.* selectors.* http.client.* smtplib.* ftplib.* urllib.request.*
@@ -80,7 +88,7 @@ _TABLE: Final[tuple[tuple[Rule | None, str], ...]] = (
         sqlalchemy.engine.* sqlalchemy.orm.session.* pymongo.*
     """),
     (Rule(
-        "what runs beside a write has no place in the log", "do that in the caller or in a callback"
+        "concurrent work has no place in the log", "do that in the caller or in a callback"
     ), "threading.* asyncio.* concurrent.futures.* queue.*"),
     (Rule(
         "every node would print it, and again at a restart",
@@ -90,7 +98,7 @@ _TABLE: Final[tuple[tuple[Rule | None, str], ...]] = (
         builtins.input sys.stdin
     """),
     (Rule(
-        "an object has another address on every node", "compare with `is`, or number the objects"
+        "object addresses differ between nodes", "compare with `is`, or number the objects"
     ), "builtins.id"),
     (OUTSIDE, "builtins.globals"),
 )  # fmt: skip

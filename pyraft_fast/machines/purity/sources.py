@@ -10,7 +10,7 @@ from importlib.util import resolve_name
 from types import CodeType, FunctionType
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from pyraft_fast.worker.fingerprint import first_line, module_tree
+from pyraft_fast.worker.fingerprint import first_line, is_program, module_tree, package
 
 Function: TypeAlias = "ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda"
 
@@ -47,6 +47,15 @@ def source_of(module: str) -> Source:
             source.values.update(dict.fromkeys(names, node.value))
     _look(tree, "", source)
     return source
+
+
+def is_own(module: str, home: str) -> bool:
+    """Whether a module belongs to the program in package `home`, and not to a library.
+
+    Libraries may come from outside the environment: the system's, the user's, or `uv run --with`.
+    """
+    is_installed = "-packages/" in str(getattr(sys.modules.get(module), "__file__", ""))
+    return is_program(module, home) and (package(module) == home or not is_installed)
 
 
 def home_of(node: ast.ImportFrom, names: dict[str, Any]) -> str:

@@ -6,16 +6,22 @@
 
 from __future__ import annotations
 
+import ast
 import typing
 from collections import abc, deque
 from dataclasses import dataclass
+from datetime import timedelta
+from decimal import Decimal
+from fractions import Fraction
 from functools import lru_cache
 from types import GenericAlias, ModuleType, UnionType
 from typing import Any, Final
 
 from pyraft_fast.machines.purity.rules import FUNCTIONS
+from pyraft_fast.worker.data.view import DataView
 
 CONTAINERS: Final = (list, dict, set, bytearray, deque)  # that change in place
+SET_OPERATIONS: Final = ("union", "intersection", "difference", "symmetric_difference")
 UNSEEN: Final = object()  # in place of an object that the write makes itself
 
 
@@ -26,6 +32,7 @@ class Value:
     kind: Any = object  # a class, or an annotation such as `dict[str, Order]`
     held: Any = UNSEEN  # the object, if it is there before the write runs
     owner: Value | None = None  # of a method: what it was taken from
+    order_from: tuple[ast.expr, Value] | None = None  # for a sequence: the set that ordered it
 
     @property
     def is_known(self) -> bool:
@@ -80,7 +87,7 @@ class Value:
                     return Value(GenericAlias(list, parts[-1:]))
                 case "get" | "pop" | "setdefault" if parts:
                     return annotated(parts[-1])
-        is_same = self.is_set and method in ("union", "intersection", "difference")
+        is_same = self.is_set and method in SET_OPERATIONS
         return Value(self.kind) if is_same or method == "copy" else UNKNOWN
 
 
@@ -89,7 +96,40 @@ UNKNOWN: Final = Value()
 
 def known(held: Any, owner: Value | None = None) -> Value:
     """An object that is there before the write runs."""
+    if isinstance(held, DataView):  # the node: changing its data is what handlers are for
+        return Value(type(held))
+    if type(held) in (set, frozenset, dict):
+        parts = [held, held.values()] if type(held) is dict else [held]
+        kinds = [set(map(type, part)) for part in parts]
+        if all(len(one) == 1 for one in kinds):
+            return Value(GenericAlias(type(held), tuple(one.pop() for one in kinds)), held, owner)
     return Value(type(held), held, owner)
+
+
+def either(*values: Value) -> Value:
+    """What is known of a value that may be any of these. Sets and floats take precedence."""
+    for value in values:
+        if value.is_set or value.order_from:
+            return value
+    if any(value.is_a(float) for value in values):
+        return Value(float)
+    is_same = all(value.kind == values[0].kind for value in values)
+    return Value(values[0].kind) if is_same else UNKNOWN
+
+
+def arithmetic(left: Value, operator: ast.operator, right: Value) -> Value:
+    """The result of a binary operator."""
+    if isinstance(operator, ast.BitAnd | ast.BitOr | ast.BitXor | ast.Sub):
+        for value in (left, right):
+            if value.is_a(abc.Set):
+                return container(set, value.item())
+    for kind in (str, timedelta, float, Decimal, Fraction):
+        if left.is_a(kind) or right.is_a(kind):
+            is_inexact = isinstance(operator, ast.Div) and kind is not float
+            return UNKNOWN if is_inexact else Value(kind)
+    if left.is_a(int) and right.is_a(int):
+        return Value(float if isinstance(operator, ast.Div) else int)
+    return UNKNOWN
 
 
 def container(kind: type, *parts: Value) -> Value:
@@ -103,7 +143,7 @@ def annotated(hint: Any) -> Value:
     origin, parts = typing.get_origin(hint), typing.get_args(hint)
     if origin in (typing.Union, UnionType):
         parts = tuple(part for part in parts if part is not type(None))
-        return annotated(parts[0]) if len(parts) == 1 else UNKNOWN
+        return either(*map(annotated, parts))
     if origin in (typing.Final, typing.ClassVar, typing.Annotated):
         return annotated(parts[0])
     return Value(hint) if isinstance(origin or hint, type) else UNKNOWN
