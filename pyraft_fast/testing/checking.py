@@ -9,7 +9,7 @@ from typing import Any, Final
 import pytest
 
 from pyraft_fast.testing.cluster import Cluster
-from pyraft_fast.testing.elsewhere import elsewhere
+from pyraft_fast.testing.elsewhere import NotRun, elsewhere
 from pyraft_fast.testing.report import Differs
 
 NAME: Final = "pyraft-fast checking"
@@ -50,7 +50,8 @@ def watch(plugins: pytest.PytestPluginManager, item: pytest.Item) -> Iterator[Cl
     """A cluster for a test, which is compared behind it."""
     if not plugins.has_plugin(NAME):
         plugins.register(Checking(), NAME)
-    elsewhere()  # it starts while the test runs
+    with contextlib.suppress(NotRun):
+        elsewhere()  # let it start up while the test runs
     cluster = item.stash[CLUSTER] = Cluster()
     try:
         yield cluster

@@ -26,6 +26,7 @@ from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.testing.elsewhere import NotRun, elsewhere
 from pyraft_fast.testing.entries import Entries, Saved
 from pyraft_fast.testing.history import History
+from pyraft_fast.testing.importing import stop_script
 from pyraft_fast.testing.programs import NotFound, Program
 from pyraft_fast.testing.replay import play
 from pyraft_fast.testing.replica import Replica
@@ -60,6 +61,7 @@ class Cluster:
     def __init__(
         self, *machines: type[Machine], nodes: int = 3, handlers: Mapping[str, Any] | None = None
     ) -> None:
+        stop_script()
         if nodes < 1:
             raise ConfigError(f"a cluster of {nodes} nodes has nobody to run a command")
         self._lock = threading.RLock()

@@ -26,6 +26,7 @@ from pyraft_fast.testing.programs import Places
 from pyraft_fast.testing.twin import END, FAILED, blocks, parts_of
 
 ANSWER_SECONDS: Final = 60.0  # for the next part of an answer
+IN_TWIN: Final = "PYRAFT_FAST_IN_TWIN"  # set in the environment of the twin and its children
 
 
 class NotRun(RaftException):
@@ -43,7 +44,7 @@ class Elsewhere:
         hash_seed = "2" if os.environ.get("PYTHONHASHSEED") == "1" else "1"
         self._process = subprocess.Popen(
             [sys.executable, "-m", "pyraft_fast.testing.twin", str(theirs), str(answers)],
-            env={**os.environ, "PYTHONHASHSEED": hash_seed, "TZ": other_zone(),
+            env={**os.environ, "PYTHONHASHSEED": hash_seed, "TZ": other_zone(), IN_TWIN: "1",
                  "PYTHONPATH": os.pathsep.join(filter(None, sys.path))},
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
             pass_fds=(theirs, answers),
@@ -108,6 +109,8 @@ _running: list[Elsewhere] = []
 
 def elsewhere() -> Elsewhere:
     """The other process, which is started if there is none."""
+    if IN_TWIN in os.environ:  # or each twin would import the program and start another
+        raise NotRun("the twin process does not start a twin of its own")
     if not _running or _running[0].pid != os.getpid() or _running[0].is_closed:
         _running[:] = [Elsewhere()]
     return _running[0]

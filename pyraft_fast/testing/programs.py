@@ -12,18 +12,17 @@ from weakref import WeakSet
 from pyraft_fast.errors import ConfigError, RaftException
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.purity import check_pure
+from pyraft_fast.machines.purity.check import enforce
+from pyraft_fast.machines.purity.handlers import examine_handler
 from pyraft_fast.machines.shape import shape_of
 from pyraft_fast.node import RaftNode
+from pyraft_fast.testing.importing import MAIN, find, load
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.table import CALLBACKS, check_entry
 from pyraft_fast.worker.worker import MergedWorker, Worker
 
-IN_HANDLERS: Final = {
-    "self.now": "node.now()", "self.random": "node.random", "the machine's state": "node.data",
-}  # fmt: skip
 WRITES: Final = {"w", "e"}  # flags of a handler table
-MAIN: Final = "__mp_main__"  # as multiprocessing calls the program in other processes
 
 
 class Place(NamedTuple):
@@ -53,13 +52,6 @@ def place_of(value: Any) -> Place:
         raise NotFound(f"{shown} is not defined at the top of a module")
     is_main = module.__name__ == "__main__"  # under that name it would start its node
     return Place(MAIN if is_main else module.__name__, str(file), name)
-
-
-def find(home: Any, name: str) -> Any:
-    """What a dotted name stands for, or None."""
-    for part in name.split("."):
-        home = getattr(home, part, None)
-    return home
 
 
 @cache
@@ -101,17 +93,6 @@ def check_machine(kind: type[Machine]) -> None:
         check(kind.migrate, f"{kind.machine_name}.migrate", kind)
 
 
-def check_handler(function: Any, name: str) -> None:
-    """The same for a function of a handler table, which gets the node in the place of `self`."""
-    try:
-        check(function, name)
-    except ConfigError as error:
-        text = str(error)
-        for of_machine, of_node in IN_HANDLERS.items():
-            text = text.replace(of_machine, of_node)
-        raise ConfigError(text) from None
-
-
 class Program(MutableMapping[str, Any]):
     """What every replica has. As a mapping it is the handler table, as far as the test says it."""
 
@@ -142,13 +123,13 @@ class Program(MutableMapping[str, Any]):
         return ((name, one) for name, one in self._entries.items() if name not in CALLBACKS)
 
     @classmethod
-    def found(cls, machines: Any, handlers: Any, load: Callable[[str, str], Any]) -> Program:
+    def found(cls, machines: Any, handlers: Any) -> Program:
         """The same program in another process; `load` imports a module by name and file."""
         program = cls()
         for module, file, name in machines:
-            program.add(find(load(module, file), name))
+            program.add(load(module, file, name))
         for handler, (module, file, name), *rest in handlers:
-            program[handler] = [find(load(module, file), name), *rest]
+            program[handler] = [load(module, file, name), *rest]
         return program
 
     def install(self, node: RaftNode) -> None:
@@ -184,7 +165,7 @@ class Program(MutableMapping[str, Any]):
             )
         check_entry(name, entry)
         if self._is_used is not None and name not in CALLBACKS and WRITES & {*entry[1]}:
-            check_handler(entry[0], name)
+            enforce(name, examine_handler(entry[0]))
         for node in self._nodes:
             node.worker.handler[name] = entry
         self._entries[name] = entry

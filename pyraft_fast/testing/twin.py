@@ -6,8 +6,6 @@ environment says something else.
 
 from __future__ import annotations
 
-import importlib
-import importlib.util
 import os
 import random
 import sys
@@ -65,28 +63,6 @@ def shift_clock() -> None:
     time.time_ns = lambda: now_ns() + AHEAD_SECONDS * 10**9
 
 
-def load(name: str, file: str) -> Any:
-    """The module of this name and file."""
-    known = sys.modules.get(name)
-    if known is not None and known.__file__ == file:
-        return known
-    if known is not None:  # of another test session in the same process
-        del sys.modules[name]
-    importlib.invalidate_caches()
-    try:
-        found = importlib.import_module(name)
-        if found.__file__ == file:
-            return found
-    except ImportError:
-        pass
-    spec = importlib.util.spec_from_file_location(name, file)
-    if spec is None or spec.loader is None:
-        raise ImportError(f"{file} is no module")
-    found = sys.modules[name] = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(found)
-    return found
-
-
 def run(request: Any, records: list[bytes]) -> Iterator[bytes]:
     """Run one log; returns what its commands did."""
     from pyraft_fast.testing.entries import Entries, Saved
@@ -97,7 +73,7 @@ def run(request: Any, records: list[bytes]) -> Iterator[bytes]:
     path, machines, handlers, base = request
     sys.path[:] = path
     environment = type(os.environ)
-    program = Program.found(machines, handlers, load)
+    program = Program.found(machines, handlers)
     history, entries = History(), Entries(Saved(*base))
     entries.records = records
     os.environ.__class__ = OtherEnvironment
