@@ -1,16 +1,15 @@
-"""What both clients have in common: whom to ask, what to send, and what an answer means.
+"""The logic that both clients share: which member to ask, what to send, and what a reply means.
 
-A `Cluster` is what a client knows: members, sessions, the cluster's clock. An `Errand` is one
-command on its way. It is sent until an answer counts:
+A `Cluster` holds what a client knows: members, sessions and the cluster's clock. An `Errand` is one
+command, retried until it gets a final reply. A write is wrapped in RAFT.ONCE with the same number
+on every attempt, so it takes effect once. Other commands are sent as they are and may run
+repeatedly.
 
-    a write    goes as RAFT.ONCE, with the same number each time, so it takes effect once
-    others     go as they are, and may run more than once
+TRYAGAIN, CLUSTERDOWN and LOADING mean that the attempt had no effect. After UNCERTAIN or a lost
+connection, resending the write reveals its outcome. A write may take effect only in the first part
+of its timeout, which leaves the client time to learn that a late one was refused.
 
-TRYAGAIN, CLUSTERDOWN and LOADING say that it surely did not happen. UNCERTAIN and a lost connection
-leave that open, and a write with the same number finds it out. A write may happen in the first part
-of its time alone: what then comes late is refused, and its client still has time to learn that.
-
-Nothing here does I/O or looks at a clock: `now` is in seconds, of a clock that never goes back.
+Nothing here does I/O or reads a clock. Callers pass `now`, in seconds of a monotonic clock.
 """
 
 from __future__ import annotations
@@ -41,15 +40,16 @@ from pyraft_fast.errors import (
 from pyraft_fast.limits import ARGC_MAX, COMMAND_BYTES_MAX
 from pyraft_fast.read_level import parse_level
 
-TIMEOUT_SECONDS: Final = 30.0  # that a command has
-SILENCE_SECONDS: Final = 5.0  # of a node that owes an answer: it gives one within half of that
+TIMEOUT_SECONDS: Final = 30.0  # per command, including retries
+SILENCE_SECONDS: Final = 5.0  # a healthy node replies within half of this
 CONNECT_SECONDS: Final = 2.0
-SHARE: Final = 0.75  # of the time of a write, in which it may happen
-PAUSE_SECONDS: Final = 0.02  # when all members failed, and twice as long each time
+SHARE: Final = 0.75  # the part of its timeout in which a write may take effect
+PAUSE_SECONDS: Final = 0.02  # backoff once all members have failed; doubles each time
 PAUSE_SECONDS_MAX: Final = 0.5
+UNPINNED_SECONDS: Final = 1.0  # how long we remember that a member knows no pinned names
 SLOTS: Final = ["CLUSTER", "SLOTS"]
 ENDED_AT_ONCE: Final = 1000  # sessions in one command
-# They are about one connection or one node, and a client has several.
+# These commands apply to one connection or node, but a client uses several.
 REFUSED: Final = frozenset(
     {
         "auth", "client", "discard", "exec", "hello", "monitor", "multi",
@@ -60,12 +60,13 @@ REFUSED: Final = frozenset(
 
 
 class Kind(NamedTuple):
-    """What has to be known of a command to send it."""
+    """What the client must know about a command to send it."""
 
     is_write: bool = False
-    is_read: bool = False  # neither: it is about the node that is asked
-    waits: bool = False  # its answer may take as long as it likes
+    is_read: bool = False  # if neither, the command is about the node itself
+    waits: bool = False  # it may block indefinitely
     module: str = ""  # where its machine is defined
+    pinned: str = ""  # its name with the caller's version of the machine, as in "prices.add@2"
 
 
 READ: Final = Kind(is_read=True)
@@ -93,14 +94,14 @@ def _size(word: Any) -> int:
 
 
 class Session:
-    """One write after the other; see `worker.commands.once`."""
+    """A numbered sequence of writes, one at a time; see `worker.commands.once`."""
 
     __slots__ = ("name", "number", "until_ms")
 
     def __init__(self, name: str) -> None:
         self.name = name
         self.number = 0  # of the newest write
-        self.until_ms = 0  # until when that may happen
+        self.until_ms = 0  # that write's deadline, by the cluster's clock
 
 
 class Cluster:
@@ -124,9 +125,10 @@ class Cluster:
         self.context = named.context  # for TLS; None without
         self._given = named.members
         self.members = self._given
-        self.current = self._given[0]  # whom to ask
+        self.current = self._given[0]  # the member to send to
         self.failures = failures_with(errors)
         self.kinds: dict[str, Kind] = {}
+        self.unpinned_until: dict[tuple[Address, str], float] = {}  # by member and pinned name
         level = "default" if reads is None else str(parse_level(reads))
         self._greeting = [
             ["HELLO", "3", *(() if password is None else ("AUTH", user, password))],
@@ -136,17 +138,17 @@ class Cluster:
             SLOTS,
             ["SELECT", str(database)],
         ]
-        self._ahead_ms = 0.0  # of the cluster's clock, before that of `now`
-        self._clock_seconds = float("inf")  # that it took to ask for it
+        self._ahead_ms = 0.0  # how far the cluster's clock is ahead of `now`
+        self._clock_seconds = float("inf")  # round trip of that measurement
         self._forget()
 
     def _forget(self) -> None:
         self._token = secrets.token_urlsafe(12)
         self._names = count(1)
-        self._sessions: list[Session] = []  # that have no write under way
+        self._sessions: list[Session] = []  # idle sessions
 
     def twin(self) -> Cluster:
-        """The same with sessions of its own, for another process."""
+        """A copy with its own sessions, for a forked process."""
         other = copy(self)
         other._forget()
         return other
@@ -155,25 +157,25 @@ class Cluster:
 
     @property
     def greeting(self) -> tuple[bytes, int]:
-        """What a new connection sends first, and how many answers that has."""
+        """The handshake for a new connection, and the number of replies to expect."""
         return b"".join(map(encode_command, self._greeting)), len(self._greeting)
 
     def greeted(self, replies: Sequence[Any], sent: float, received: float) -> None:
-        """Take the answers, and when they were asked for. Raises RaftException for a refusal."""
+        """Process the handshake's replies and timing. Raises RaftException if it was refused."""
         for words, reply in zip(self._greeting, replies, strict=True):
             if isinstance(reply, ReplyError):
                 if words == SLOTS and reply.code == NoPerm.code:
-                    continue  # a user who may not ask for the others
+                    continue  # this user may not list the members
                 if words == ["RAFT.CLOCK"] and reply.code == "ERR":
                     raise TryAgain("its release is too old for this client")
                 raise failure_of(reply, self.failures)
         self._look_at_clock(replies[2], sent, received)
-        self.kinds = {}  # another program may run by now
+        self.kinds = {}  # the program may have been upgraded
         slots = [] if isinstance(replies[4], ReplyError) else replies[4][0][2:]
         found = [Address(node[0], node[1]) for node in slots if node[0]]
         if self.context is not None and not self._ports(found) & self._ports(self._given):
             found = []  # these are ports without TLS
-        # Those that were given stay: the others may be known by addresses of their own network.
+        # Keep the given addresses: the announced ones may only work inside the cluster's network.
         self.members = list(dict.fromkeys([*self._given, *found]))
 
     @staticmethod
@@ -181,17 +183,17 @@ class Cluster:
         return {member.port for member in members}
 
     def _look_at_clock(self, clock_ms: int, sent: float, received: float) -> None:
-        """What is known of it stays if it fits, and came in a shorter time."""
+        """Update the clock offset if this measurement contradicts it or is more precise."""
         least, most = clock_ms - received * 1000, clock_ms - sent * 1000
         if not least <= self._ahead_ms <= most or received - sent < self._clock_seconds:
             self._ahead_ms, self._clock_seconds = most, received - sent
 
     def clock_ms(self, now: float) -> int:
-        """What the cluster's clock says, or a moment more."""
+        """The cluster's time, erring on the late side."""
         return int(self._ahead_ms + now * 1000) + 1
 
     def leave(self, member: Address) -> None:
-        """Something went wrong there: ask the next one from now on."""
+        """Move on to the next member after a failure on this one."""
         if member == self.current:
             members = self.members
             at = members.index(member) + 1 if member in members else 0
@@ -200,17 +202,17 @@ class Cluster:
     # Commands
 
     def kind_of(self, name: str) -> Kind | None:
-        """What is known of a command; None where a node has to be asked. Raises CommandError."""
+        """A command's kind, or None if a node must be asked. Raises CommandError."""
         kind = self.kinds.get(name)
         if kind is None and name.lower() in REFUSED:
             raise CommandError(
                 f"{name} is about one connection or node, and this client has several: for "
-                "transactions use a script or a machine, for the rest a client of Redis"
+                "transactions use a script or a machine, otherwise a Redis client"
             )
         return kind
 
     def learn(self, name: str, reply: Any) -> Kind:
-        """Take the answer to COMMAND INFO."""
+        """Record a command's kind from the reply to COMMAND INFO."""
         described = reply[0] if reply else None
         if described is None:
             return READ  # a node will say that it is unknown
@@ -219,14 +221,14 @@ class Cluster:
         return kind
 
     def take_session(self) -> Session:
-        """One that is free."""
+        """Take an idle session, or create one."""
         try:
             return self._sessions.pop()
         except IndexError:
             return Session(f"{self._token}.{next(self._names)}")
 
     def free_session(self, session: Session) -> None:
-        """Its write is answered, or given up: the next number says so."""
+        """Return a session whose write was answered or abandoned."""
         self._sessions.append(session)
 
     def farewell(self) -> list[bytes]:
@@ -243,7 +245,7 @@ class Cluster:
 
 
 class Errand:
-    """One command, until its answer counts."""
+    """One command and its retries."""
 
     __slots__ = (
         "_cluster", "_has_doubts", "_last", "_seconds", "_session", "_tries", "_words", "answer",
@@ -269,57 +271,65 @@ class Errand:
             self._session.until_ms = 0
 
     def frame(self, now: float) -> bytes:
-        """What to send. A write has one time; that of a caller who waits begins anew each time."""
-        session = self._session
+        """The bytes to send. A write keeps its first deadline; a blocking one gets a new one."""
+        cluster, session = self._cluster, self._session
+        words, pinned = self._words, self.kind.pinned
+        if pinned and cluster.unpinned_until.get((cluster.current, pinned), now) <= now:
+            words = [pinned, *words[1:]]
         if session is None:
-            return encode_checked(self._words)
+            return encode_checked(words)
         if self.kind.waits or not session.until_ms:
             until = now + SHARE * (self.deadline - now)
             session.until_ms = self._cluster.clock_ms(until)
-        return encode_checked(
-            ["RAFT.ONCE", session.name, session.number, session.until_ms, *self._words]
-        )
+        return encode_checked(["RAFT.ONCE", session.name, session.number, session.until_ms, *words])
 
     def left(self, now: float) -> float:
-        """How many seconds it still has."""
+        """Seconds until the timeout."""
         return max(0.001, self.deadline - now)
 
     def end(self) -> None:
-        """Nobody waits for it any more."""
+        """Release the command's session."""
         session, self._session = self._session, None
         if session is not None:
             self._cluster.free_session(session)
 
     def goes_on(self, now: float) -> None:
-        """It waits, at a node that is well."""
+        """Extend the timeout of a command that is blocked on a healthy node."""
         self.deadline = now + self._seconds
 
     def took(self, reply: Any, member: Address, now: float) -> float | None:
-        """An answer came: None if it counts, or else after how many seconds to send it again.
+        """Handle a reply. Returns None if it is final, or the seconds to wait before retrying.
 
-        Raises the error that was answered, or that the time is over.
+        Raises final errors, and an error for the timeout once that has passed.
         """
         if not isinstance(reply, ReplyError):
             self.answer = reply
             return None
+        pinned = self.kind.pinned
+        if pinned and f"unknown command '{pinned}'" in str(reply):
+            # An older release, which ran nothing. Retry with the plain name.
+            self._cluster.unpinned_until[member, pinned] = now + UNPINNED_SECONDS
+            if now >= self.deadline:
+                raise self._over(member)
+            return 0.0
         error = failure_of(reply, self._cluster.failures, self.kind.module)
         if reply.code not in OURS:  # the program's errors are final, whatever they extend
             raise error
         if type(error) is Uncertain:
             return self.lost(error, member, now)
-        if isinstance(error, TooLate) and self.kind.waits:  # it waited a day
+        if isinstance(error, TooLate) and self.kind.waits:  # it was blocked for a day
             error = TryAgain(str(error))
         if isinstance(error, SURELY_NOT):
             return self.refused(error, member, now)
         raise error
 
     def lost(self, error: BaseException, member: Address, now: float) -> float:
-        """It was sent, and nobody knows what became of it: as `took`."""
+        """Like `took`, for an attempt whose outcome is unknown."""
         self._has_doubts = True
         return self.refused(error, member, now)
 
     def refused(self, error: BaseException, member: Address, now: float) -> float:
-        """It surely did not happen at this member: as `took`. Raises what no other would mend."""
+        """Like `took`, for an attempt that had no effect. Raises errors that no retry can fix."""
         if isinstance(error, RaftException) and not isinstance(error, (*SURELY_NOT, Uncertain)):
             raise error
         self._cluster.leave(member)
@@ -335,13 +345,13 @@ class Errand:
         return pause
 
     def closed(self) -> RaftException:
-        """The error when its client was closed."""
+        """The error to raise when the client was closed."""
         if self._has_doubts and not self.kind.is_read:
             return Uncertain("this client was closed before the answer came")
         return RaftException("this client is closed")
 
     def _over(self, member: Address) -> RaftException:
-        """The error when the time is over."""
+        """The error to raise when the command times out."""
         what, seconds = str(self._words[0])[:100], f"{self._seconds:g} s"
         last = f"{member}: {self._last or type(self._last).__name__}"
         if self._has_doubts and not self.kind.is_read:

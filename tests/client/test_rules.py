@@ -175,3 +175,17 @@ def test_a_farewell_names_all_sessions() -> None:
     assert [end[0] for end in ends] == ["RAFT.END"] * 2
     assert {name for end in ends for name in end[2:]} == names and len(names) == 1001
     assert cluster.farewell() == []
+
+
+def test_a_call_names_its_version_unless_the_member_is_too_old_for_that() -> None:
+    cluster, kind = greeted(), Kind(is_write=True, pinned="prices.add@2")
+    errand = Errand(cluster, ["prices.add", "950"], kind, 100.0, 30)
+    *session, name, _ = words(errand.frame(100.0))
+    assert name == "prices.add@2"
+    assert errand.took(ReplyError("ERR unknown command 'prices.add@2', with"), ONE, 100.0) == 0
+    assert words(errand.frame(100.1)) == [*session, "prices.add", "950"]
+    assert words(errand.frame(101.1))[-2] == "prices.add@2", "it may have been upgraded"
+    cluster.leave(ONE)
+    assert words(errand.frame(100.1))[-2] == "prices.add@2"
+    with pytest.raises(CommandError, match="unknown command"):
+        errand.took(ReplyError("ERR unknown command 'prices.add', with"), TWO, 100.2)
