@@ -1,11 +1,11 @@
-"""Clients for programs that are no nodes: writes happen once, whatever dies meanwhile.
+"""Clients for programs that are not nodes. Each write takes effect once, even if nodes fail.
 
 with Client("127.0.0.1:5010,127.0.0.1:5020") as client:
     client.command("INCR", "n")
     client[Orders].add("a", "pen", 3)
 
-`rules` decides what is sent where, and what an answer means; it knows no I/O. `threads` and
-`coroutines` have the connections.
+`rules` decides what to send where and what a reply means, without doing any I/O. `threads` and
+`coroutines` manage the connections.
 """
 
 from __future__ import annotations

@@ -13,15 +13,15 @@ from pyraft_fast.errors import SURELY_NOT, RaftException, ReplyError, Uncertain
 
 
 class Batches(Client):
-    """A client whose `batch` may carry each command out more than once.
+    """A client whose `batch` may run each command more than once.
 
-    So these must be commands that do the same when they come again, such as RESTORE with REPLACE.
+    Use it only for idempotent commands, such as RESTORE with REPLACE.
     """
 
     def batch(self, commands: Sequence[Sequence[Any]]) -> list[Any]:
-        """Run commands of one kind; the answers, with errors among them.
+        """Run commands of one kind and return their replies, including error replies.
 
-        Raises RaftException where some were not carried out in time, or no member lets it in.
+        Raises RaftException if some did not run in time, or if no member accepts the client.
         """
         answers: list[Any] = [None] * len(commands)
         left = list(range(len(commands)))

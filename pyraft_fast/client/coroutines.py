@@ -1,6 +1,6 @@
-"""The client for coroutines. Their commands share one connection, and none waits for another.
+"""The asyncio client. Commands are pipelined over one shared connection.
 
-Commands that may wait have a connection each, since a node answers a connection in order.
+Each blocking command gets its own connection, because a node replies to a connection in order.
 """
 
 from __future__ import annotations
@@ -36,30 +36,30 @@ if TYPE_CHECKING:
 
 M = TypeVar("M", bound=Machine)
 T = TypeVar("T")
-UNDER_WAY_MAX: Final = 1000  # commands of one client; more of them wait for their turn
+UNDER_WAY_MAX: Final = 1000  # commands in flight per client; further ones queue
 
 
 async def within(seconds: float, work: Awaitable[T], otherwise: str) -> T:
-    """Await something for so long. Raises TimeoutError."""
+    """Await something with a time limit. Raises TimeoutError."""
     try:
         return await asyncio.wait_for(work, seconds)
-    except asyncio.TimeoutError:  # another one before Python 3.11
+    except asyncio.TimeoutError:  # a separate class before Python 3.11
         raise TimeoutError(f"{otherwise} within {seconds:.3g} s") from None
 
 
 class Line(asyncio.BufferedProtocol):
-    """One connection. Its end is an OSError for all who wait for answers."""
+    """One connection. When it closes, all pending replies fail with an OSError."""
 
     def __init__(self, member: Address, silence: float) -> None:
         self.member = member
         self.is_open = True
-        self._silence = silence  # after which it ends if an answer is owed; 0: never
+        self._silence = silence  # seconds to wait for a pending reply; 0 means forever
         self._parser = ReplyParser(text=True)
         self._waiting: deque[asyncio.Future[Any]] = deque()
-        self._heard = 0.0  # when bytes came last, or somebody began to wait
-        self._is_last = False  # it ends with the last answer
+        self._heard = 0.0  # when data last arrived, or when waiting began
+        self._is_last = False  # close after the last pending reply
         self._timer: asyncio.TimerHandle | None = None
-        self._out: list[bytes] = []  # leaves at the end of this turn
+        self._out: list[bytes] = []  # written at the end of this loop iteration
         self._loop = asyncio.get_running_loop()
         self._transport: Any = None
 
@@ -98,7 +98,7 @@ class Line(asyncio.BufferedProtocol):
             self._transport.write(data)
 
     def _look(self) -> None:
-        """End it where an answer is owed for too long."""
+        """Close the connection if a reply is overdue."""
         self._timer = None
         if not self._waiting:
             return
@@ -109,13 +109,13 @@ class Line(asyncio.BufferedProtocol):
             self._timer = self._loop.call_later(left, self._look)
 
     def finish(self) -> None:
-        """Nobody asks any more: close it with the last answer."""
+        """Close the connection once all pending replies have arrived."""
         self._is_last = True
         if not self._waiting:
             self.close()
 
-    def close(self, why: str = "the connection was closed here") -> None:
-        """Close it now, whoever waits."""
+    def close(self, why: str = "the connection was closed by the client") -> None:
+        """Close the connection now and fail all pending replies."""
         self.is_open = False
         if self._timer is not None:
             self._timer.cancel()
@@ -126,7 +126,7 @@ class Line(asyncio.BufferedProtocol):
             answer = self._waiting.popleft()
             if not answer.done():
                 answer.set_exception(ConnectionResetError(why))
-                answer.exception()  # whoever was to look at it may be gone
+                answer.exception()  # mark it as retrieved: the caller may be gone
 
     # Called by the event loop
 
@@ -142,11 +142,11 @@ class Line(asyncio.BufferedProtocol):
         try:
             replies = self._parser.take()
         except ProtocolError as error:
-            self.close(f"no answer of a node: {error}")
+            self.close(f"invalid reply: {error}")
             return
         waiting = self._waiting
         for reply in replies:
-            if waiting:  # else it is the reason why the node closes the connection
+            if waiting:  # otherwise the node is explaining why it closes the connection
                 answer = waiting.popleft()
                 if not answer.done():
                     answer.set_result(reply)
@@ -158,19 +158,19 @@ class Line(asyncio.BufferedProtocol):
 
 
 class Sent(Future):
-    """The answer to a call of a machine."""
+    """The pending reply to a machine call."""
 
     __slots__ = ("task",)
 
     task: asyncio.Task[None]
 
     def abandon(self) -> None:
-        """Nobody waits for it any more: the connection of a command that waits is closed."""
+        """Cancel the call. For a blocking command, this closes its connection."""
         self.task.get_loop().call_soon_threadsafe(self.task.cancel)
 
 
 class AsyncClient:
-    """As `Client`, for coroutines of one event loop."""
+    """Like `Client`, for the coroutines of one event loop."""
 
     def __init__(
         self,
@@ -196,18 +196,18 @@ class AsyncClient:
             errors=errors,
             tls=tls,
         )
-        self._lines: set[Line] = set()  # all that may be open
+        self._lines: set[Line] = set()  # every connection that may still be open
         self._shared: Line | None = None
         self._connecting = asyncio.Lock()
         self._places = asyncio.Semaphore(UNDER_WAY_MAX)
-        self._tasks: set[asyncio.Task[None]] = set()  # calls of machines
+        self._tasks: set[asyncio.Task[None]] = set()  # machine calls in flight
         self._calls: dict[type[Machine], Calls] = {}
         self._is_closed = False
 
     async def command(self, name: str, *words: Any, timeout: float | None = None) -> Any:
-        """Run a command of any kind and return its answer; see `Client.command`.
+        """Run any command and return its reply; see `Client.command`.
 
-        Who cancels it does not know whether it happened.
+        A cancelled command may or may not have taken effect.
         """
         kind = self._cluster.kind_of(name)
         if kind is None:
@@ -240,8 +240,8 @@ class AsyncClient:
         return answer
 
     async def close(self) -> None:
-        """End sessions and connections; writes that are under way may still happen."""
-        with contextlib.suppress(OSError, RaftException):  # they end by themselves, too
+        """End all sessions and connections. Writes in flight may still take effect."""
+        with contextlib.suppress(OSError, RaftException):  # sessions also expire on their own
             for farewell in [] if self._is_closed else self._cluster.farewell():
                 line = self._ready() or await self._line(CONNECT_SECONDS)
                 await within(CONNECT_SECONDS, line.ask(farewell)[0], "no answer")
@@ -249,7 +249,7 @@ class AsyncClient:
         for line in self._lines:
             line.close()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        await asyncio.sleep(0)  # for the sockets: the loop may end behind this
+        await asyncio.sleep(0)  # let the sockets close: the loop may stop right after this
 
     async def __aenter__(self) -> Self:
         return self
@@ -278,7 +278,7 @@ class AsyncClient:
         kind: Kind,
         seconds: float,
     ) -> Any:
-        """Send a command until its answer counts."""
+        """Send a command until it gets a final reply."""
         errand = Errand(self._cluster, words, kind, time.monotonic(), seconds)
         try:
             while not self._is_closed:
@@ -291,7 +291,7 @@ class AsyncClient:
             errand.end()
 
     async def _try(self, errand: Errand) -> float | None:
-        """Send it once; None when its answer is there, or else how long to wait."""
+        """Make one attempt. Returns None when done, or the seconds to wait before the next."""
         member = self._cluster.current
         try:
             line = self._ready() or await self._line(errand.left(time.monotonic()))
@@ -302,14 +302,14 @@ class AsyncClient:
             left = errand.left(time.monotonic())
             if left < self.silence and not (await asyncio.wait([answer], timeout=left))[0]:
                 answer.cancel()
-                raise TimeoutError("the time of the command is over")
+                raise TimeoutError("the command timed out")
             reply = await answer
         except OSError as error:
             return errand.lost(error, line.member, time.monotonic())
         return errand.took(reply, line.member, time.monotonic())
 
     async def _wait(self, errand: Errand) -> float | None:
-        """The same in a connection of its own. While nothing comes, its node is asked."""
+        """Like `_try` for a blocking command, with health checks while the node is silent."""
         member = self._cluster.current
         try:
             left = errand.left(time.monotonic())
@@ -332,13 +332,13 @@ class AsyncClient:
     # Connections
 
     def _ready(self) -> Line | None:
-        """The connection that all share, if it leads to the member that is to be asked."""
+        """The shared connection, if it is open and goes to the current member."""
         line = self._shared
         is_ready = line is not None and line.is_open and line.member == self._cluster.current
         return line if is_ready else None
 
     async def _line(self, seconds: float) -> Line:
-        """The same when it has to be made; one command does that for all."""
+        """Open the shared connection. One caller connects while the others wait."""
         return await within(seconds, self._share(), "no connection")
 
     async def _share(self) -> Line:
@@ -368,7 +368,7 @@ class AsyncClient:
         return line
 
     async def _is_well(self, member: Address) -> bool:
-        """Whether a node that owes an answer would give one if it had it."""
+        """Whether a silent node still serves new connections."""
         try:
             (await self._connect(member, self.silence)).close()
         except (OSError, RaftException):

@@ -1,4 +1,4 @@
-"""Errors that a node answered, as our classes, or as those of the program that asks."""
+"""Maps error replies to exception classes: ours, or the program's own."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ OURS: Final = _ours()
 
 
 def failures_with(own: Iterable[type[RaftException]]) -> Failures:
-    """All classes by code word. Raises ConfigError for one that nothing tells from ours."""
+    """Our classes and the given ones, by code. Raises ConfigError if one reuses a code of ours."""
     known = dict(OURS)
     for one in own:
         if not (isinstance(one, type) and issubclass(one, RaftException)):
-            raise ConfigError(f"{one!r} is no class that extends RaftException")
+            raise ConfigError(f"{one!r} is not a subclass of RaftException")
         if one.code in OURS:
             raise ConfigError(
                 f"{one.__name__} needs a code of its own: {one.code!r} is one of ours"

@@ -1,4 +1,4 @@
-"""One connection of a client that waits: bytes out, answers in. It knows no command."""
+"""A blocking connection that sends bytes and parses replies. It knows nothing about commands."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pyraft_fast.errors import ProtocolError
 
 
 def secured(sock: socket.socket, context: ssl.SSLContext, host: str) -> socket.socket:
-    """The same connection with TLS. It is closed where that fails."""
+    """Wrap a socket in TLS, and close it if the handshake fails."""
     try:
         return context.wrap_socket(sock, server_hostname=host)
     except BaseException:
@@ -23,7 +23,7 @@ def secured(sock: socket.socket, context: ssl.SSLContext, host: str) -> socket.s
 
 
 class Line:
-    """Raises OSError where the connection fails, also TimeoutError after a silence."""
+    """One connection. Methods raise OSError if it fails, including TimeoutError if it is silent."""
 
     def __init__(
         self, member: Address, seconds: float, context: ssl.SSLContext | None = None
@@ -39,23 +39,23 @@ class Line:
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def is_quiet(self) -> bool:
-        """Whether nothing came unasked, such as its end."""
+        """Whether nothing unexpected has arrived, such as the end of the stream."""
         return not self._poll.poll(0)
 
     def limit(self, seconds: float) -> None:
-        """From now on a silence may be so long."""
+        """Set the timeout for sending and receiving."""
         if seconds != self._seconds:
             self._seconds = seconds
             self._socket.settimeout(seconds)
 
     def send(self, data: bytes) -> None:
-        """Send all of it. A node that takes none for a while is silent, too."""
+        """Send all the data. The timeout applies to each stall, not to the whole transfer."""
         left = memoryview(data)
         while left:
             left = left[self._socket.send(left) :]
 
     def receive(self, count: int) -> list[Any]:
-        """The next answers, so many."""
+        """Read the next `count` replies."""
         replies: list[Any] = []
         while len(replies) < count:
             size = self._socket.recv_into(self._parser.get_buffer())
@@ -65,14 +65,14 @@ class Line:
             try:
                 replies += self._parser.take()
             except ProtocolError as error:
-                raise ConnectionResetError(f"no answer of a node: {error}") from None
+                raise ConnectionResetError(f"invalid reply: {error}") from None
         return replies
 
     def end(self) -> None:
-        """From any thread: who waits for an answer gets none."""
+        """Interrupt a thread that is waiting for a reply. Safe to call from any thread."""
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
-        """Nobody waits for answers any more."""
+        """Close the socket. No thread may be using it."""
         self._socket.close()

@@ -1,4 +1,4 @@
-"""The client for threads: each call returns the answer, and any number of threads may call."""
+"""The blocking client. Any number of threads may share it."""
 
 from __future__ import annotations
 
@@ -34,14 +34,15 @@ M = TypeVar("M", bound=Machine)
 
 
 class Client:
-    """Commands of a cluster, whatever becomes of single nodes.
+    """Sends commands to a cluster, and fails over when a node goes down.
 
-    `members` are some of them, as "host:port,host:port" or a list; the others it learns. `timeout`
-    is what a command has, in seconds; a write may happen in the first three quarters of that.
-    `silence` is after how many seconds without an answer another member is asked. `reads` is a
-    level as for `--reads`, if not the node's own. `errors` are classes of the program, raised where
-    a command answers with their `code`. `tls` is for nodes that speak TLS: the file of who signs
-    their certificates, or a context. URLs such as rediss://host:port?ssl_ca_certs=FILE do as well.
+    - `members`: some members, as "host:port,host:port" or a list; the others are discovered. URLs
+      such as rediss://host:port?ssl_ca_certs=FILE work too.
+    - `timeout`: seconds per command. A write can take effect only in the first three quarters.
+    - `silence`: seconds without a reply before the client tries another member.
+    - `reads`: a read level as for `--reads`. The default is the node's.
+    - `errors`: the classes to raise if several of the program's errors have the same `code`.
+    - `tls`: a file of CA certificates or an SSL context, for nodes that use TLS.
     """
 
     def __init__(
@@ -69,16 +70,16 @@ class Client:
             tls=tls,
         )
         self._lines: set[Line] = set()  # all connections
-        self._free: list[Line] = []  # those that nobody uses
+        self._free: list[Line] = []  # idle connections
         self._calls: dict[type[Machine], Any] = {}
         self._is_closed = False
         self._pid = os.getpid()
 
     def command(self, name: str, *words: Any, timeout: float | None = None) -> Any:
-        """Run a command of any kind and return its answer; errors are raised.
+        """Run any command and return its reply. Error replies are raised.
 
-        A write happens once. TooLate, TryAgain and ClusterDown say that it did not happen, and
-        Uncertain that it may have.
+        A write takes effect at most once. TooLate, TryAgain and ClusterDown mean that it did not,
+        and Uncertain that it may have.
         """
         kind = self._cluster.kind_of(name)
         if kind is None:
@@ -101,10 +102,10 @@ class Client:
         return Waiting(lambda kind: None, asking(machine, send))[machine]
 
     def close(self) -> None:
-        """End sessions and connections; writes that are under way may still happen."""
+        """End all sessions and connections. Writes in flight may still take effect."""
         if self._is_closed or self._pid != os.getpid():
             return
-        with contextlib.suppress(OSError, RaftException):  # they end by themselves, too
+        with contextlib.suppress(OSError, RaftException):  # sessions also expire on their own
             for farewell in self._cluster.farewell():
                 line = self._line(CONNECT_SECONDS)
                 try:
@@ -150,7 +151,7 @@ class Client:
         return errand.answer
 
     def _try(self, errand: Errand) -> float | None:
-        """Send it once; None when its answer is there, or else how long to wait."""
+        """Make one attempt. Returns None when done, or the seconds to wait before the next."""
         member = self._cluster.current
         try:
             line = self._line(errand.left(time.monotonic()))
@@ -184,7 +185,7 @@ class Client:
     # Connections
 
     def _line(self, seconds: float) -> Line:
-        """A connection to the member that is to be asked."""
+        """An idle or new connection to the current member."""
         member = self._cluster.current
         with contextlib.suppress(IndexError):
             while True:
@@ -210,7 +211,7 @@ class Client:
         return line
 
     def _is_well(self, member: Address) -> bool:
-        """Whether a node that owes an answer would give one if it had it."""
+        """Whether a silent node still serves new connections."""
         try:
             self._drop(self._connect(member, self.silence))
         except (OSError, RaftException):
@@ -222,7 +223,7 @@ class Client:
         line.close()
 
     def _start_anew(self) -> None:
-        """This process was forked: the sessions and connections are those of the other one."""
+        """After a fork, drop the sessions and connections that belong to the parent."""
         for line in self._lines:
             line.close()
         self._lines, self._free = set(), []

@@ -1,7 +1,7 @@
-"""Calls of machines from outside: values become words on the wire, and answers values again.
+"""Machine calls over a connection: encodes their arguments and decodes their replies.
 
-A node takes lists and dicts as they are from its own program. Over a connection they are JSON, as
-any client of Redis writes them, and bytes come back as text, which only their type tells from one.
+A node takes lists and dicts from its own program as they are. Over a connection they travel as
+JSON, as from any Redis client. Bytes come back as text, and only the declared type identifies them.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import Method, shape_of
 
-Send = Callable[[list[Any], Kind, Callable[[Any], Any]], Future]  # words, and what reads the answer
+Send = Callable[[list[Any], Kind, Callable[[Any], Any]], Future]  # words, kind, reply decoder
 LISTS: Final = (
     kinds.CollectionType, kinds.ListType, kinds.SetType, kinds.FrozenSetType, kinds.VarTupleType,
 )  # fmt: skip
@@ -30,7 +30,7 @@ RECORDS: Final = (
 
 
 def asking(machine: type[Machine], send: Send) -> Ask:
-    """What `machines.calls` asks, for a client that sends words."""
+    """Adapt a client's `send` to the function that `machines.calls` expects."""
     methods = {method.name: method for method in shape_of(machine).methods.values()}
     readers = {name: reader_of(method.answer) for name, method in methods.items()}
 
@@ -61,12 +61,12 @@ def check_arguments(method: Method, words: list[Any]) -> None:
 
 
 def written(method: Method, words: list[Any]) -> list[Any]:
-    """The words of a call as they are sent. Raises CommandError for None where that is a text."""
+    """Encode a call's words. Raises CommandError for a None that would arrive as a string."""
     defaults = [one.default for one in method.signature.parameters.values()]
     while len(words) > method.least + 1 and words[-1] is None:
         if len(words) > len(method.parameters) + 1 or defaults[len(words) - 2] is not None:
             break
-        words = words[:-1]  # it is left out, and means the same
+        words = words[:-1]  # omitting it means the same
     sent = words[:1]
     for at, word in enumerate(words[1:]):
         if word is None:
@@ -74,8 +74,8 @@ def written(method: Method, words: list[Any]) -> list[Any]:
             parameter = method.more if more else method.parameters[at]
             if parameter is None or parameter.read("null") is not None:
                 raise CommandError(
-                    f"{method.name}: None cannot be sent where a text may stand: give the "
-                    "parameter a default of None, and let it be the last"
+                    f"{method.name}: None cannot be sent in place of a string: give the "
+                    "parameter a default of None, and put it last"
                 )
             word = "null"
         elif isinstance(word, bool):

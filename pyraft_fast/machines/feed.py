@@ -1,14 +1,13 @@
-"""The feed of a node: what has become of the state of its machines, one change after the other.
+"""A node's bounded buffer of recent changes to its machines.
 
-Changes get numbers as they are applied, and lie here until newer ones need their place. Readers
-come for them at their own pace and keep nothing here but who waits for the next one. So the thread
-that applies the log never waits for a reader. A reader that is too slow, or comes back too late,
-finds that its next change is gone, and gets the whole state in its place.
+Changes are numbered as they are applied, and the oldest are dropped to make room. Readers fetch
+them at their own pace, so the thread that applies the log never waits for a reader. A reader whose
+next change was dropped gets the whole state instead.
 
-All nodes apply the same entries, so they have the same changes in the same order. A `Position` is
-the entry and the place of a change in it, and says the same on each of them.
+All nodes apply the same entries, so they see the same changes in the same order. A `Position` names
+a log entry and a change within it, and is valid on every node.
 
-Nothing is kept before somebody reads for the first time.
+Nothing is buffered until the first reader arrives.
 """
 
 from __future__ import annotations
@@ -27,18 +26,18 @@ from pyraft_fast.machines.state import Part, StoredDict, Work
 
 
 class Position(NamedTuple):
-    """Behind which change a reader is. Its text, by `str`, is as good."""
+    """The last change that a reader has seen. Its `str` form is accepted in its place."""
 
     cluster: int
-    entry: int  # of the log
-    place: int  # of the change in its entry, from 1 on
+    entry: int  # log index
+    place: int  # number of the change within the entry, starting at 1
 
     def __str__(self) -> str:
         return f"{self.cluster:016x}-{self.entry}-{self.place}"
 
 
 def read_position(said: Position | str) -> Position:
-    """A position that a reader comes back with. Raises ConfigError for anything else."""
+    """Parse the position that a reader resumes from. Raises ConfigError."""
     try:
         if isinstance(said, str):
             cluster, entry, place = said.split("-")
@@ -46,12 +45,12 @@ def read_position(said: Position | str) -> Position:
         return Position(*map(int, said))
     except (TypeError, ValueError):
         raise ConfigError(
-            f"{said!r:.100} is no position: give the `position` of a change, or its text"
+            f"{said!r:.100} is not a position: pass the `position` of a change, or its text"
         ) from None
 
 
 class Record(NamedTuple):
-    """One change as it lies here; `stored` is None for an item that is gone."""
+    """One buffered change. `stored` is None if the item was removed."""
 
     entry: int
     place: int
@@ -61,10 +60,10 @@ class Record(NamedTuple):
 
 
 class Whole:
-    """The state of a machine behind one entry, and the number of the next change.
+    """A machine's state after one log entry, and the number of the next change.
 
-    `parts` has it as it is stored. `values` has it by field where it is of an earlier version of
-    the machine, and was made one of this version for this read alone.
+    `parts` holds the state as stored. If it had to be migrated from an earlier version just for
+    this read, `values` holds the result by field instead.
     """
 
     __slots__ = ("entry", "next", "parts", "values")
@@ -80,19 +79,19 @@ NEVER: Final = (-1, 0)
 
 
 class Feed:
-    """That of one node. Its changes come from the thread that applies the log."""
+    """One node's changes. Only the thread that applies the log adds to it."""
 
     def __init__(self, work: Work) -> None:
-        self._work = work  # which tells of changes, once somebody follows them
+        self._work = work  # reports changes once there is a reader
         self._store = work.store
         self.cluster: Callable[[], int] = lambda: 0  # the id of the node's cluster, once known
         self.has_ended = False  # the node has stopped
         self.next = 0  # number of the next change
-        self._first = 0  # of the oldest one that is here
+        self._first = 0  # number of the oldest buffered change
         self._records: dict[int, Record] = {}
         self._bytes = 0
-        self._missing = NEVER  # entry and place of the newest change that may not be here
-        self._entry = self._place = 0  # of the newest one
+        self._missing = NEVER  # entry and place of the newest change that may be missing
+        self._entry = self._place = 0  # position of the newest change
         self._waiting: dict[Future, None] = {}
         # Copies that readers still use, of parts that have not changed since; by title.
         self._frozen: WeakValueDictionary[str, FrozenItems] = WeakValueDictionary()
@@ -100,14 +99,14 @@ class Feed:
     # From the log
 
     def changed(self, part: Part) -> None:
-        """A command has changed these items."""
+        """Record the items that a command changed."""
         for name, stored in part.changes.items():
             if name != VERSION or isinstance(part, StoredDict):
                 self._add(part, name, stored)
         self._wake()
 
     def expired(self, part: Part, name: str) -> None:
-        """An item came to its end."""
+        """Record that an item expired."""
         self._add(part, name, None)
         self._wake()
 
@@ -137,31 +136,31 @@ class Feed:
     # From the node
 
     def replaced(self) -> None:
-        """The data came from elsewhere: all may be other than before."""
+        """The data were replaced, so every reader must start over with the whole state."""
         self._records.clear()
         self._frozen.clear()
         self._bytes = 0
-        self.next += 1  # no reader has seen this one, which is not there
+        self.next += 1  # skip a number, so that every reader finds a gap
         self._first = self.next
         self._missing = self._store.version + 1, 0
         self.has_ended = False
         self._wake()
 
     def end(self) -> None:
-        """The node has stopped: readers get what is left, then they are done."""
+        """The node has stopped. Readers get the remaining changes and then finish."""
         self.has_ended = True
         self._wake()
 
     def keep(self) -> None:
-        """Keep changes from the next start of the node on."""
+        """Buffer changes as soon as the node starts."""
         self._work.feed = self
 
     def whole(self, machine: Machine) -> Whole:
-        """All that a machine holds now, for who reads it (`Machines.reading`).
+        """Capture a machine's current state. Run this through `Machines.reading`.
 
-        It costs the node about 20 ms for a million items.
+        It takes about 40 ms for a million items. Readers share the copy until an item changes.
         """
-        if self._work.feed is None:  # no entry is applied at this moment
+        if self._work.feed is None:  # safe to switch on: we are between two entries
             self._work.feed = self
             self.replaced()
         whole = Whole(self._store.version, self.next)
@@ -184,7 +183,7 @@ class Feed:
     # From readers, in any thread
 
     def find(self, since: Position) -> int | None:
-        """The number from which on changes are behind that position; None where some are gone."""
+        """The number of the first change after `since`, or None if changes were dropped."""
         at = since.entry, since.place
         if self._work.feed is None or since.cluster != self.cluster():
             return None
@@ -196,23 +195,23 @@ class Feed:
                 low = middle + 1
             else:
                 high = middle
-        return None if at < self._missing else low  # looked at last: nothing is gone before that
+        return None if at < self._missing else low  # checked last: more may just have been dropped
 
     def get(self, number: int) -> Record | None:
-        """A change, if it is here."""
+        """The change with this number, if it is buffered."""
         return self._records.get(number)
 
     def wait(self, number: int) -> Future:
-        """Done when there may be a change of that number; `leave` if nobody waits any more."""
+        """A future that completes when this change may exist. Cancel it with `leave`."""
         waiting = Future(("change", number))
         self._waiting[waiting] = None
-        if self.next != number or self.has_ended:  # it came before anybody could see who waits
+        if self.next != number or self.has_ended:  # it happened before we were registered
             self.leave(waiting)
             waiting.set(None)
         return waiting
 
     def leave(self, waiting: Future) -> None:
-        """Nobody waits for it any more."""
+        """Stop waiting."""
         self._waiting.pop(waiting, None)
 
 

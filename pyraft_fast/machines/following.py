@@ -1,9 +1,9 @@
-"""How a program follows a machine: each change as it happens, or one condition.
+"""How a program follows a machine: change by change, or until a condition holds.
 
     async for change in node.changes(Orders, since=position): ...
     order = await node.until(Orders, lambda orders: orders.get("a"), seconds=30)
 
-In a thread the same goes with `for`, and with `.get()` in place of `await`.
+Threads use a plain `for`, and `.get()` instead of `await`.
 """
 
 from __future__ import annotations
@@ -27,26 +27,27 @@ from pyraft_fast.worker.waiting import Look
 
 M = TypeVar("M", bound=Machine)
 T = TypeVar("T")
-AGAIN_SECONDS: Final = 0.1  # after the node could not tell the whole state
-CHANGES_AT_ONCE: Final = 100  # that a coroutine gets before others of its loop run
+AGAIN_SECONDS: Final = 0.1  # before asking for the whole state again
+CHANGES_AT_ONCE: Final = 100  # before a coroutine yields to its event loop
 
 
 class Read(Protocol):
-    """Runs a function on the node's current data, between two entries of the log.
+    """Runs a function on the node's current data, between two log entries.
 
-    Where it returns `Wait`, it runs again when something has changed.
+    If the function returns `Wait`, it runs again when something changes.
     """
 
     def __call__(self, name: str, function: Callable[[], Any], /) -> Look: ...
 
 
 class Change(NamedTuple):
-    """What became of one item of a machine.
+    """A change to one item of a machine.
 
-    `key` is None for a field that is no dict. `value` is None, and `is_gone` true, for an item that
-    was removed or came to its end.
+    `key` is None for a field that is not a dict. If the item was removed or expired, `value` is
+    None and `is_gone` is true.
 
-    Where `field` is None, `value` is the whole state, as a dict by field: forget what you knew.
+    If `field` is None, `value` is the whole state as a dict by field, and replaces all earlier
+    changes.
     """
 
     machine: type[Machine]
@@ -58,10 +59,10 @@ class Change(NamedTuple):
 
 
 class Changes:
-    """The changes of one machine, for `async for` in a coroutine and `for` in a thread.
+    """The changes of one machine. Use `async for` in a coroutine, and `for` in a thread.
 
-    It begins with the whole state, or behind the position that it was given. It ends when the node
-    stops. Who leaves the loop may go on later with the same object.
+    Iteration starts with the whole state, or after the given position, and ends when the node
+    stops. You can leave the loop and resume later with the same object.
     """
 
     def __init__(
@@ -74,7 +75,7 @@ class Changes:
         self._key = changed_key(kind)
         self._look = machines.reading(kind, self._feed.whole)
         self._read = read
-        self.position = since  # behind what has been read
+        self.position = since  # of the last change returned
         self._number: int | None = None  # of the next change in the feed
 
     # For coroutines
@@ -84,7 +85,7 @@ class Changes:
 
     async def __anext__(self) -> Change:
         if (self._number or 0) % CHANGES_AT_ONCE == 0:
-            await asyncio.sleep(0)  # before anything is taken: who is cancelled loses nothing
+            await asyncio.sleep(0)  # before taking a change, so cancellation loses nothing
         steps = self._steps()
         try:
             while True:
@@ -123,14 +124,14 @@ class Changes:
         finally:
             steps.close()
 
-    # For both: what is yielded is to be waited for, an answer or a number of seconds
+    # Shared logic. It yields what to wait for: a future, or a number of seconds.
 
     def _steps(self) -> Generator[Future | float, None, Change | None]:
         """Find the next change; None at the end."""
         feed = self._feed
         while True:
             if self._number is None and self.position is not None:
-                if not feed.cluster() and not feed.has_ended:  # the node starts
+                if not feed.cluster() and not feed.has_ended:  # the node is still starting
                     yield AGAIN_SECONDS
                     continue
                 self._number = feed.find(self.position)
@@ -152,11 +153,11 @@ class Changes:
                     yield waiting
                 finally:
                     feed.leave(waiting)
-            elif feed.get(self._number) is None:  # looked at again: it may have come by now
-                self._number = None  # it is gone
+            elif feed.get(self._number) is None:  # check again: it may just have arrived
+                self._number = None  # it was dropped
 
     def _is_new(self, record: Record) -> bool:
-        """Whether it is behind the position. This node may be behind the one that told that."""
+        """Whether the reader has yet to see it. Its position may be from a node ahead of ours."""
         at = self.position
         return at is None or (record.entry, record.place) > (at.entry, at.place)
 
@@ -170,7 +171,7 @@ class Changes:
         )  # fmt: skip
 
     def _whole(self) -> Generator[Future | float, None, Change | None]:
-        """The whole state; None where the node cannot tell it now."""
+        """Fetch the whole state, or return None if the node cannot serve it now."""
         look = self._read("changes", self._look)
         try:
             yield look
@@ -212,7 +213,7 @@ def state_of(whole: Whole, is_lazy: bool) -> dict[str, Any]:
 
 
 class Condition(Generic[T]):
-    """What a condition says once it is true, which comes later: await it, or wait with `get`."""
+    """The value of a condition once it becomes true. Await it, or call `get`."""
 
     __slots__ = ("_look", "_seconds")
 
@@ -221,7 +222,7 @@ class Condition(Generic[T]):
         self._seconds = seconds
 
     def get(self) -> T:
-        """Wait for it. Raises TimeoutError when the time is over."""
+        """Block until the condition holds. Raises TimeoutError."""
         try:
             return self._take(self._look.get(None))
         finally:
@@ -241,7 +242,7 @@ class Condition(Generic[T]):
 
 
 class _Late:
-    """In place of an answer: the time is over."""
+    """Marks a timeout in place of a result."""
 
 
 LATE: Final = _Late()
@@ -251,7 +252,7 @@ def until(
     read: Read, machines: Machines, kind: type[M], condition: Callable[[M], T],
     seconds: float | None,
 ) -> Condition[T]:  # fmt: skip
-    """Look at a condition now and whenever its machine has changed, until it is true."""
+    """Evaluate a condition now and after each change to its machine, until it is true."""
 
     def until(machine: M) -> Any:
         found = condition(machine) or machine.wait(seconds, LATE)

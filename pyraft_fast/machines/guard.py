@@ -1,15 +1,16 @@
-"""Refuses, while a write runs, what its code did not show: a library that reads the clock, say.
+"""Catches at run time what the static check cannot see, such as a library that reads the clock.
 
-`with guarding(command):` watches this thread alone. Two things tell what it does:
+`with guarding(command):` watches the current thread in two ways:
 
-- Python's audit events, for files, sockets, processes and other effects. Such a hook cannot be
-  taken out again; without a write in the thread it returns at once.
-- The calls of functions that have no such event (clocks, dice, the environment): a profile function
-  for the time of the write, and from Python 3.12 on `sys.monitoring`, which forgets every place
-  in the code that calls something else. Both see a function by whatever name a module imported it.
+- Audit events reveal files, sockets, processes and other effects. An audit hook cannot be removed,
+  so ours returns at once unless the thread is running a write.
+- Clocks, random numbers and the environment have no audit events, so we watch calls. Before Python
+  3.12 a profile function is set for the duration of the write. Later versions use `sys.monitoring`,
+  which switches itself off at call sites that call something harmless. Both recognize a function
+  under any name.
 
-Nothing is replaced, so other threads and the code around the write are as they were. Code of this
-package, `logging`, imports and finalizers may run inside a write and do what they need.
+Nothing is patched, so other threads and the code around the write are unaffected. This package,
+`logging`, imports and finalizers are exempt, even inside a write.
 """
 
 from __future__ import annotations
@@ -48,12 +49,12 @@ _STDLIB: Final = tuple(
     path for name in ("stdlib", "platstdlib") if (path := sysconfig.get_paths().get(name))
 )
 _GENERATED: Final = ("<string>", "<frozen ", "<attrs ")  # constructors of dataclasses, imports
-# Modules that may do what they need, whoever calls them: what they do changes no data.
+# Exempt modules: whoever calls them, they do not affect the data.
 _FREE: Final = {
     "logging", "warnings", "traceback", "linecache", "importlib", "zoneinfo", "pytz", "dateutil",
     "tzdata", "weakref", "pkgutil", "structlog", "loguru",
 }  # fmt: skip
-# Audit events begin with the name of their module. These tell of effects.
+# Audit event names start with their module. These modules have side effects.
 _EFFECTS: Final = {
     "open", "os", "socket", "subprocess", "shutil", "tempfile", "sqlite3", "urllib", "http",
     "smtplib", "ftplib", "poplib", "imaplib", "telnetlib", "nntplib", "webbrowser", "fcntl", "mmap",
@@ -67,8 +68,8 @@ _EVENTS: Final = {
 }  # fmt: skip
 
 
-# Compiled code has no frame that would tell who it is. It may read files in these folders: the
-# tables of time zones, and what belongs to this package.
+# Compiled code has no frame to identify it, so reading is allowed in these folders: time zone
+# tables, and this package.
 _TABLES: Final = ("/zoneinfo/", f"{os.path.dirname(os.path.dirname(__file__))}/")
 
 
@@ -94,9 +95,9 @@ def _watched() -> set[Any]:
 
 
 _FUNCTIONS: Final = _watched()
-_DICE: Final = random.random.__self__  # type: ignore[attr-defined]  # that all modules share
+_DICE: Final = random.random.__self__  # type: ignore[attr-defined]  # the global generator
 _DRAWING: Final = {random.Random.random, random.Random.getrandbits}
-# Functions written in Python, by their code: reading the environment, and dice without a seed.
+# Watched by code object: reading the environment, and creating an unseeded generator.
 _ENVIRONMENT: Final = {
     getattr(type(os.environ), name).__code__ for name in ("__getitem__", "__iter__", "__setitem__")
 }
@@ -104,7 +105,7 @@ _SEED: Final = random.Random.seed.__code__
 
 
 class _Guard:
-    """One write that runs, and what it was refused."""
+    """Watches one running write and remembers a violation."""
 
     __slots__ = ("_frame", "_outer", "_profiles", "_refused", "command", "with_calls")
 
@@ -122,7 +123,7 @@ class _Guard:
         self._outer = _inside.guard
         _inside.guard = self
         if self.with_calls and sys.version_info < (3, 12) and sys.getprofile() is None:
-            self._profiles = True  # a profiler that runs already is left alone
+            self._profiles = True  # only if no other profiler is running
             sys.setprofile(_on_profile)
 
     def __exit__(
@@ -138,10 +139,10 @@ class _Guard:
         if outer is not None:
             outer._refused = outer._refused or refused
         if error is None or (isinstance(error, Exception) and not isinstance(error, ImpureWrite)):
-            raise refused from error  # the write has caught it, and went on without
+            raise refused from error  # the write caught the error and carried on
 
     def refuse(self, name: str, frame: FrameType) -> None:
-        """Raise ImpureWrite for a use of `name` in `frame`, unless that may do what it likes."""
+        """Raise ImpureWrite for a use of `name` in `frame`, unless a caller is exempt."""
         frames = [*_up_to(self._frame, frame)]
         if any(map(_is_free, frames)):
             return
@@ -174,7 +175,7 @@ def _module(frame: FrameType) -> str:
 
 
 def _is_free(frame: FrameType) -> bool:
-    """Whether what runs in a frame may use anything: it changes no data, or somebody said so."""
+    """Whether the code in a frame is exempt, by default or through `pure`."""
     code = frame.f_code
     if package(_module(frame)) in _FREE or code.co_name == "__del__" or is_excused(code):
         return True
@@ -187,7 +188,7 @@ def _is_library(frame: FrameType) -> bool:
 
 
 def _shown(frame: FrameType) -> str:
-    """The dotted name of the function of a library that runs in a frame; empty for inner ones."""
+    """The dotted name of the library function in a frame, or "" if it is private."""
     name = frame.f_code.co_name
     held = frame.f_locals.get("self")
     if held is not None and held is not _DICE:
@@ -197,7 +198,7 @@ def _shown(frame: FrameType) -> str:
 
 
 def _place(frames: list[FrameType]) -> str:
-    """Where the program is, and which library it has called there."""
+    """The program's file and line, and the library function that it called there."""
     through = ""
     for one in frames:
         if not _is_library(one):
@@ -207,11 +208,11 @@ def _place(frames: list[FrameType]) -> str:
 
 
 def guarding(command: str, *, calls: bool = True) -> _Guard:
-    """Refuse, for the time of a `with` block in this thread, what differs between nodes.
+    """A context manager that refuses nondeterministic operations in this thread.
 
-    Raises ImpureWrite where it is used, and again at the end if the write caught that. Before
-    Python 3.12 looking at all calls makes the write several times as slow; without `calls` only
-    files, sockets, processes and the like are refused.
+    ImpureWrite is raised at the operation, and again on exit if the write caught it. Before Python
+    3.12, watching calls makes a write several times slower. With `calls=False`, only operations
+    with audit events are refused: files, sockets, processes and the like.
     """
     return _Guard(command, calls)
 
@@ -224,7 +225,7 @@ def _on_event(
     names: dict[str, str] = _EVENTS,
     tables: tuple[str, ...] = _TABLES,
 ) -> None:
-    """An audit hook. Its names are its own, since it runs until the very end of the process."""
+    """The audit hook. Globals are bound as defaults, since it also runs during shutdown."""
     guard = inside.guard
     if guard is None or (event not in names and event.partition(".")[0] not in effects):
         return
@@ -233,7 +234,7 @@ def _on_event(
 
 
 def _on_profile(frame: FrameType, event: str, function: Any) -> None:
-    """What `sys.setprofile` calls in a thread that runs a write, before Python 3.12."""
+    """The profile function of a thread that runs a write, before Python 3.12."""
     guard = _inside.guard
     if guard is None:
         return
@@ -245,7 +246,7 @@ def _on_profile(frame: FrameType, event: str, function: Any) -> None:
 
 
 def _on_start(code: CodeType, _: int, frame: FrameType | None = None) -> None:
-    """A function written in Python begins."""
+    """Check a Python function as it starts."""
     guard = _inside.guard
     if guard is None or not guard.with_calls or (code is not _SEED and code not in _ENVIRONMENT):
         return
@@ -262,7 +263,7 @@ _tool: int | None = None  # our number for sys.monitoring
 
 
 def _install(with_calls: bool) -> None:
-    """Begin to listen, once for all threads."""
+    """Install the hooks, once for all threads."""
     global _is_hooked
     if not _is_hooked:
         with _lock:
@@ -282,7 +283,7 @@ if sys.version_info >= (3, 12):
         global _tool
         free = [one for one in (4, 3) if _monitoring.get_tool(one) is None]
         if not free:
-            return  # others listen: what has audit events is refused all the same
+            return  # other tools hold both ids; audit events are still checked
         number = free[0]
         _monitoring.use_tool_id(number, "pyraft-fast writes")
         events = _monitoring.events
@@ -294,8 +295,8 @@ if sys.version_info >= (3, 12):
         _tool = number
 
     def _on_call(_: CodeType, __: int, function: Any, first: Any) -> Any:
-        """Something is called, in any thread; a place that calls what is fine is left alone."""
-        # Only of functions in C: the hash of another object may be code of the program.
+        """Check a call in any thread, and stop monitoring call sites that are harmless."""
+        # Look up C functions only: hashing another object could run program code.
         is_native = isinstance(function, BuiltinFunctionType | MethodDescriptorType)
         is_watched = is_native and function in _FUNCTIONS
         if not is_watched and not (is_native and function in _DRAWING):

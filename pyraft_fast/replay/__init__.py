@@ -1,11 +1,11 @@
-"""`pyraft-fast replay`: the log of a node, run through a program's handlers once more.
+"""`pyraft-fast replay`: runs a node's log through a program's handlers again.
 
-- `past`: what the files of a node still tell: snapshots, and the log between and behind them;
-- `program`: a process of its own in which a program runs up to the start of its node;
-- `player`: what happens there in place of that start;
-- `touching`: which keys a command touches, in all databases;
-- `watching`: what is written down of every command while the log runs;
-- `states`: where two states of the data differ;
-- `judging`: which runs are compared with what, and what is found;
-- `report`, `command`: the text, and the command itself.
+- `past`: reads a node's snapshots and log
+- `program`: runs a program in a child process, up to the start of its node
+- `player`: replays the log in that process instead of starting the node
+- `touching`: tracks the keys that a command touches, in all databases
+- `watching`: records the effect of each command
+- `states`: finds the keys in which two states differ
+- `judging`: chooses the runs to compare and collects the differences
+- `showing`, `report`, `command`: format values and the report, and parse the command line
 """

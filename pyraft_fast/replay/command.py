@@ -1,4 +1,4 @@
-"""`pyraft-fast replay`: reads flags, has the log run and compared, prints what was found."""
+"""The command line of `pyraft-fast replay`."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from pyraft_fast.replay.past import Past
 from pyraft_fast.replay.report import lines
 
 DESCRIPTION: Final = """\
-Run the log of a node through a program's handlers, and list which commands would do something else
-than they did: before changed handlers are deployed.
+Run a node's log through a program's handlers, and list the commands that would have a different
+effect. Use it before you deploy changed handlers.
 
-Without --before, the data that come out are compared with the newest snapshot. With it, both
-programs run beside each other, and every command's answer and changes are compared.
+Without --before, the resulting data are compared with the newest snapshot. With it, both
+programs run side by side, and every command's answer and changes are compared.
 
-Each program runs in a process of its own up to the start of its node, which does not take place:
+Each program runs in its own process, up to the point where it would start its node:
 no port is opened, and no file of the node is changed.
 """
 EPILOG: Final = """\
@@ -33,7 +33,7 @@ cannot be used, or a program that does not get to the start of a node.
 
 
 def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int:
-    """Carry out the command; returns the exit status. `put_out("")` sees to it that all is out."""
+    """Run the command and return its exit status. `put_out("")` flushes the output."""
     args = _parser().parse_args(argv)
     try:
         past = Past(args.files, args.nid)
@@ -62,12 +62,12 @@ def _parser() -> argparse.ArgumentParser:
         "files", nargs="+", metavar="FILES", help="the node's folder, or logs and snapshots of it"
     )
     parser.add_argument(
-        "--program", required=True, metavar="FILE", help="the program whose handlers are to be run"
+        "--program", required=True, metavar="FILE", help="the program whose handlers to run"
     )
     parser.add_argument(
         "--before", metavar="FILE", help="the program that the log was written with, to compare"
     )
     parser.add_argument(
-        "-i", dest="nid", metavar="ID", help="node id (may be left out for the only one there)"
+        "-i", dest="nid", metavar="ID", help="node id (optional if there is only one node)"
     )
     return parser

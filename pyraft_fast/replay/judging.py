@@ -1,11 +1,10 @@
-"""Which runs of the log are compared with what, and what is found.
+"""Chooses which runs of the log to compare, and collects the differences.
 
-What the log did at its time is written down in two places only: in the snapshots that came behind
-it, and in the program of that time, if somebody still has it. So there are two ways: run the log
-from an older state up to the newest snapshot and compare the data; or run it through both programs
-beside each other and compare what every command answers and changes.
+Only two things record what the log originally did: later snapshots, and the original program. So
+there are two methods. One replays from an older state to the newest snapshot and compares the data.
+The other replays through both programs and compares each command's reply and changes.
 
-A first run tells only what differs. If anything does, a second one looks closer at some of it.
+A first pass finds what differs. If anything does, a second pass collects examples.
 """
 
 from __future__ import annotations
@@ -32,9 +31,9 @@ from pyraft_fast.replay.showing import (
 from pyraft_fast.replay.states import blocks, differing, words_in
 from pyraft_fast.storage.parts import hashable
 
-EXAMPLES: Final = 3  # of a command
-KEYS_MAX: Final = 10_000  # that are looked into
-WORDS: Final = 3  # of a command; see `watching.Words`
+EXAMPLES: Final = 3  # per command name
+KEYS_MAX: Final = 10_000  # differing keys that are traced
+WORDS: Final = 3  # per command; see `watching.Words`
 COPY: Final = (
     "copy the folder of a node while it runs, and replay that: it has the commands since the "
     "newest snapshot"
@@ -43,7 +42,7 @@ Values: TypeAlias = Callable[[list[Any]], list[Held]]
 
 
 class Example(NamedTuple):
-    """A command that ran, by the entry of the log."""
+    """One run of a command, with its log index."""
 
     index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
     command: str
@@ -52,7 +51,7 @@ class Example(NamedTuple):
 
 @dataclass(slots=True)
 class Differing:
-    """What differs by one command: `count` of `total` runs (0: not counted), or keys."""
+    """The differences for one command name: `count` of `total` runs, or keys if `total` is 0."""
 
     count: int = 0
     total: int = 0
@@ -61,10 +60,10 @@ class Differing:
 
 @dataclass(slots=True)
 class Verdict:
-    """What came of it. `place` is where the run began, `facts` what the player said of it.
+    """The result. `place` is where the replay began, and `facts` is the player's summary.
 
-    `before` names the program of that time, "" where a snapshot was compared; `unknown` are the
-    commands that it does not have.
+    `before` names the original program, or is empty if a snapshot was compared. `unknown` lists the
+    commands that the original program lacks.
     """
 
     program: str
@@ -72,20 +71,20 @@ class Verdict:
     facts: dict[str, Any]
     before: str = ""
     unknown: list[str] = field(default_factory=list)
-    commands: dict[str, Differing] = field(default_factory=dict)  # that did something else
-    keys: dict[str, Differing] = field(default_factory=dict)  # in the end, by who wrote them last
+    commands: dict[str, Differing] = field(default_factory=dict)  # with a different effect
+    keys: dict[str, Differing] = field(default_factory=dict)  # final differences, by last writer
     keys_total: int = 0
 
     @property
     def differs(self) -> bool:
-        """Whether anything would be another."""
+        """Whether any difference was found."""
         return bool(self.commands or self.keys_total or self.facts["missing"])
 
 
 def with_snapshot(past: Past, program: str) -> Verdict:
     """Run the log up to the newest snapshot and compare the data with what that holds.
 
-    Raises ConfigError where the files do not allow that.
+    Raises ConfigError if the necessary files are missing.
     """
     target, place = _stretch(past)
     with Program(program, past) as player:
@@ -112,7 +111,7 @@ def with_snapshot(past: Past, program: str) -> Verdict:
 
 def _stretch(past: Past) -> tuple[Place, Place]:
     """The newest snapshot, and the oldest state from which the log leads there."""
-    advice = "compare with the program of that time (--before)"
+    advice = "compare with the original program (--before)"
     if not past.snapshots:
         raise ConfigError(
             f"there is no snapshot yet to compare with: {advice}, or have the node write one "
@@ -131,11 +130,11 @@ def _stretch(past: Past) -> tuple[Place, Place]:
 def with_program(past: Past, before: str, after: str) -> Verdict:
     """Run the log through both programs and compare all that their commands do.
 
-    Raises ConfigError where the files do not allow that.
+    Raises ConfigError if the necessary files are missing.
     """
     place = next(iter(past.places()), None)
     if place is None:
-        raise ConfigError(f"no log leads on from a snapshot that is there: {COPY}")
+        raise ConfigError(f"the log does not continue from any available snapshot: {COPY}")
     with _both(past, before, after) as (old, new):
         _ask(old, new, "words", place, sys.maxsize)
         runs = _differing_runs(old.blocks(), new.blocks())
@@ -159,17 +158,19 @@ def with_program(past: Past, before: str, after: str) -> Verdict:
             verdict.commands[name] = Differing(run.count, total, examples)
         both = zip(writers, writers_now, strict=True)
         known = (then if then[1] else now for then, now in both)
-        others = [by for by in known if by[1] not in verdict.commands]  # those are told of already
+        others = [
+            by for by in known if by[1] not in verdict.commands
+        ]  # the rest is already reported
         verdict.keys = _by_writer(others, old.held, new.held, plain)
     return verdict
 
 
 def _check_ran(verdict: Verdict) -> None:
-    """Raise ConfigError where there was nothing to run."""
+    """Raise ConfigError if there was nothing to replay."""
     if not verdict.facts["commands"]:
         raise ConfigError(
-            f"there is no command in the log behind entry {verdict.place.index}, where it can be "
-            f"run from: {COPY}"
+            f"there is no command in the log after entry {verdict.place.index}, where the replay "
+            f"starts: {COPY}"
         )
 
 
@@ -193,7 +194,7 @@ class _Runs:
 
 
 def _differing_runs(before: Iterable[bytes], after: Iterable[bytes]) -> dict[int, _Runs]:
-    """What differs in two runs, by the number of the command's name."""
+    """The runs that differ, keyed by the number of the command's name."""
     found: dict[int, _Runs] = {}
     number = 0
     for one, other in zip(before, after, strict=True):
@@ -210,7 +211,7 @@ def _differing_runs(before: Iterable[bytes], after: Iterable[bytes]) -> dict[int
 
 
 def _example(before: list[Any], after: list[Any], plain: PlainBytes) -> Example:
-    """One command as both programs carried it out."""
+    """Compare one run of a command in both programs."""
     index, command, answer, held = before
     _, _, answer_now, held_now = after
     changes = [*answers_apart(answer, answer_now)]

@@ -1,7 +1,7 @@
-"""What the files of a node still tell of its past: snapshots, and the log between and behind them.
+"""Reads a node's history from its snapshots and log files.
 
-It only reads, and takes what there is: of a node that was killed, that still runs, or of a copy
-that was made while it ran. Where the log ends early it says why.
+It never writes. It accepts the files of a node that was killed or is still running, and copies made
+while it ran. If the log ends early, it reports why.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from pyraft_fast.storage.snapshot import Meta, verify_snapshot
 
 
 class Place(NamedTuple):
-    """A state of the data from which the log goes on: a snapshot, or with no path the beginning."""
+    """A starting point for a replay: a snapshot, or the start of the log if `path` is empty."""
 
     path: str
     index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
@@ -32,7 +32,7 @@ BEGINNING: Final = Place("", 0)
 
 
 class _Held(OsDisk):
-    """Some files of a folder, held open: a node that runs may remove them meanwhile."""
+    """Keeps files open, because a running node may delete them at any time."""
 
     def __init__(self, folder: str, shown: Sequence[str]) -> None:
         self._shown = shown
@@ -46,7 +46,7 @@ class _Held(OsDisk):
                     raise failed("read", path, error) from error
 
     def lasting(self, path: str) -> str:
-        """A path to the same file that stays as long as this process, and those it forks."""
+        """A path to the file that stays valid in this process and its forks."""
         return f"/proc/self/fd/{self._held[path]}"
 
     def open(self, path: str, *, writable: bool = False) -> int:
@@ -57,10 +57,10 @@ class _Held(OsDisk):
 
 
 class Past:
-    """The files of one node: `files` are its folder, or some of the logs and snapshots in it.
+    """The files of one node. `files` is its folder, or a list of logs and snapshots in it.
 
-    `notes` say what could not be read. Raises ConfigError for files that are none of a node, or of
-    several and `nid` does not say which, StorageError for a log that cannot be read.
+    `notes` lists what could not be read. Raises ConfigError if the files belong to no node, or to
+    several and `nid` is not given. Raises StorageError if the log is unreadable.
     """
 
     def __init__(self, files: Sequence[str], nid: str | None = None) -> None:
@@ -68,9 +68,9 @@ class Past:
         self.nid = _chosen_node(files, shown, nid)
         self.disk = _Held(folder, shown)
         self._segments = find_segments(self.disk, folder, self.nid)
-        self._newest = read_segment(self.disk, self._segments[-1])  # a node may go on writing it
+        self._newest = read_segment(self.disk, self._segments[-1])  # the node may still be writing
         self.notes: list[str] = []
-        self.ended = ""  # why the log ended where it did, after `entries`
+        self.ended = ""  # why the log ended early; set by `entries`
         self.snapshots: list[Place] = []  # oldest first
         self.members = Members(0, (), ())
         for name in reversed(names.snapshots(shown, self.nid)):
@@ -79,7 +79,7 @@ class Past:
             except DamagedFile as error:
                 self.notes.append(str(error))
         first = next(self.entries(0), None)
-        self.first = 0 if first is None else header(first).index  # of the log; 0: it is empty
+        self.first = 0 if first is None else header(first).index  # first index; 0 if empty
         if first is not None and header(first).kind == KIND_CONFIG and not self.snapshots:
             self.members = read_members(first[HEADER_SIZE:])
 
@@ -96,15 +96,14 @@ class Past:
         return next(known, "127.0.0.1:5010")
 
     def places(self) -> list[Place]:
-        """The states from which the log goes on without a gap, oldest first."""
+        """The states from which the log continues without a gap, oldest first."""
         known = [BEGINNING, *self.snapshots]
         return [place for place in known if 0 < self.first <= place.index + 1]
 
     def entries(self, behind: int) -> Iterator[bytes]:
-        """The records of the log behind entry `behind`, in order.
+        """The log records after index `behind`, in order.
 
-        An entry that is not known to be committed waits for the end of the log: another may have
-        taken its place.
+        Entries that are not known to be committed are held back, since later ones may replace them.
         """
         waiting: deque[tuple[int, bytes]] = deque()
         for commit, index, record in self._written():
@@ -118,9 +117,9 @@ class Past:
             yield record
 
     def _written(self) -> Iterator[tuple[int, int, bytes]]:
-        """What the log says, as it was written: (commit index by then, index, record).
+        """The log in the order it was written, as (commit index, index, record).
 
-        Without a record: the log begins anew behind that index.
+        An empty record means that the log was reset and continues after that index.
         """
         self.ended = ""
         for segment in self._segments:
@@ -141,7 +140,7 @@ class Past:
 
 
 def _listed(files: Sequence[str]) -> tuple[str, list[str]]:
-    """The folder, and which of its files are meant."""
+    """The folder, and the selected file names in it."""
     if len(files) == 1 and os.path.isdir(files[0]):
         return files[0], os.listdir(files[0])
     for path in files:
@@ -150,7 +149,7 @@ def _listed(files: Sequence[str]) -> tuple[str, list[str]]:
             raise ConfigError(f"{path} is {what}: give the folder of a node, or files of it")
     folders = {os.path.dirname(path) or "." for path in files}
     if len(folders) > 1:
-        raise ConfigError(f"the files of a node lie in one folder, not in {', '.join(folders)}")
+        raise ConfigError(f"the files of a node must be in one folder, not in {', '.join(folders)}")
     return folders.pop(), [os.path.basename(path) for path in files]
 
 
@@ -163,5 +162,5 @@ def _chosen_node(files: Sequence[str], shown: Sequence[str], nid: str | None) ->
     if nid is None and len(found) > 1:
         raise ConfigError(f"{where}: there are several nodes ({', '.join(found)}); choose with -i")
     if nid is not None and nid not in found:
-        raise ConfigError(f"{where}: there is no log of node {nid}, but of {', '.join(found)}")
+        raise ConfigError(f"{where}: there is no log of node {nid}, only of {', '.join(found)}")
     return nid or found[0]

@@ -1,8 +1,7 @@
-"""What happens in a program's process where its node would start: the log is run, by the product's
-own applier, and questions about that are answered.
+"""Replays the log inside a program's process, with the real applier, and answers queries about it.
 
-The handlers find the node as they would find it while it applies its log: data, time, dice and
-deadlines come from the entries. No thread, port or file of a node is there.
+Handlers see the node as they would while it applies its log: data, time, random numbers and
+deadlines all come from the entries. The node has no threads, ports or files.
 """
 
 from __future__ import annotations
@@ -34,12 +33,12 @@ from pyraft_fast.storage.parts import hashable
 from pyraft_fast.worker.commands.once import Once
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
 
-READY: Final = b"ready"  # the program has come to the start of its node
-END: Final = b""  # of blocks
+READY: Final = b"ready"  # the program has reached the start of its node
+END: Final = b""  # follows the last block
 
 
 class _Replay(Applier):
-    """Goes on where a node would not: behind a command that the program does not have."""
+    """An applier that, unlike a node's, continues past commands that the program lacks."""
 
     def __init__(self, service: Service, track: Track) -> None:
         super().__init__(
@@ -49,7 +48,7 @@ class _Replay(Applier):
         )  # fmt: skip
         self._versions = service.shard.versions
         self.missing: Counter[str] = Counter()
-        self.ours = 0  # commands in the log that are the system's own
+        self.ours = 0  # internal commands in the log
 
     @property
     def failures(self) -> dict[str, int]:
@@ -57,11 +56,11 @@ class _Replay(Applier):
         return dict(self._rows.failures)
 
     def changed(self) -> list[str]:
-        """The commands that the log has, and that the program runs with other code than then."""
+        """The logged commands whose code has changed since they were written."""
         return sorted(self._versions.accepted.keys() & self._versions.used.keys())
 
     def find_row(self, offset: int, words: Any) -> Any:
-        """Of Place: as on a node, but each command has a row."""
+        """Look up a row as a node does, with a stand-in for unknown commands."""
         if offset == SYSTEM_OFFSET:
             self.ours += 1
             return self._rows.find_logged(offset, words[0])
@@ -78,21 +77,21 @@ class _Replay(Applier):
 
 
 class Player(Engine):
-    """Takes the place of the engine of a program's node; `past` and `line` are set before."""
+    """Replaces the engine of the program's node. `past` and `line` must be set first."""
 
     past: Past
     line: Connection
 
     def start(self) -> None:
-        """Answer questions until nobody asks any more; the program does not go on."""
+        """Answer queries until the parent is done, then exit without returning to the program."""
         try:
             self.line.send_bytes(READY)
             while True:
                 name, *fields = unpackb(self.line.recv_bytes())
                 getattr(self, f"answer_{name}")(*fields)
-        except (EOFError, ConnectionError):  # whoever asked is gone
+        except (EOFError, ConnectionError):  # the parent is gone
             os._exit(0)
-        except BaseException:  # the program would go on
+        except BaseException:  # the program must not catch this and continue
             traceback.print_exc()
             sys.stderr.flush()
             os._exit(1)
@@ -102,7 +101,7 @@ class Player(Engine):
         self._send(self._play(place, until, Track(OFF, self._host.store)))
 
     def answer_words(self, place: list[Any], until: int) -> None:
-        """The same, with words for every command, in blocks."""
+        """Replay, and send the checksums of every command in blocks."""
         store = self._host.store
         words = Words(store, self.line.send_bytes)
         facts = self._play(place, until, Watch(store, words))
@@ -113,25 +112,25 @@ class Player(Engine):
     def answer_trace(
         self, place: list[Any], until: int, numbers: list[int], keys: list[Any]
     ) -> None:
-        """The same, with all about some commands, and who wrote some keys last."""
+        """Replay, and send details of the given commands and the last writers of the keys."""
         store = self._host.store
         trace = Trace(store, numbers, map(hashable, keys))
         self._play(place, until, Watch(store, trace))
         self._send([trace.seen, trace.writers()])
 
     def answer_state(self) -> None:
-        """The data as words, in blocks."""
+        """Send the checksums of all keys in blocks."""
         for block in blocks(words_of(self._host.store)):
             self.line.send_bytes(block)
         self.line.send_bytes(END)
 
     def answer_plain_bytes(self) -> None:
-        """Where machines have bytes that are no msgpack."""
+        """Send the machine fields that hold raw bytes instead of msgpack."""
         machines = getattr(self._host, "machines", ())
         self._send([place for kind in machines for place in shape_of(kind).plain_bytes])
 
     def answer_held(self, keys: list[Any]) -> None:
-        """What lies under some keys."""
+        """Send the values of these keys."""
         self._send([held_by(self._host.store, hashable(key)) for key in keys])
 
     def _send(self, answer: Any) -> None:
@@ -166,7 +165,7 @@ class Player(Engine):
         }
 
     def _set_up(self, track: Track) -> _Replay:
-        """A service that nobody starts, and an applier of its own."""
+        """Build a service that is never started, with a replay applier."""
         host = self._host
         host.store.clear()
         loop = asyncio.new_event_loop()

@@ -1,7 +1,7 @@
-"""A process in which a program runs up to the start of its node, and a player from there on.
+"""A child process that runs a program up to the start of its node, and then becomes a player.
 
-The process is forked from this one, which has neither threads nor a node. What the program prints
-is kept, to be shown if it ends too early.
+Forking is safe because this process has neither threads nor a node. The program's output is kept,
+and shown if it exits too early.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from pyraft_fast.replay.past import Past
 from pyraft_fast.replay.player import Player
 from pyraft_fast.replay.showing import Held, PlainBytes
 
-START_SECONDS: Final = 60.0  # that a program has until its node starts
+START_SECONDS: Final = 60.0  # for a program to reach the start of its node
 LINES_SHOWN: Final = 12
 OUTPUT_BYTES_SHOWN: Final = 4096
 FLAGS_HINT: Final = " (flags of its own go into the same quotes: --program 'my_node.py --every 5')"
@@ -34,10 +34,10 @@ WRITING: Final = os.O_WRONLY | os.O_CREAT | os.O_APPEND
 
 
 class Program:
-    """A program that plays the log of `past`; `line` is its file, or `-m` and a module, and flags.
+    """A program that replays `past`. `line` is its file or `-m module`, followed by its flags.
 
-    To be used in a `with`, which ends the process. Raises ConfigError for a program that does not
-    come to the start of a node.
+    Use it as a context manager, which ends the process. Raises ConfigError if the program never
+    starts a node.
     """
 
     def __init__(self, line: str, past: Past) -> None:
@@ -49,7 +49,7 @@ class Program:
         os.mkdir(data)
         identity = ["-i", past.nid, "-a", past.addr, "--dir", data]
         self._is_ready = False
-        self._status: int | None = None  # of the process, when it has ended
+        self._status: int | None = None  # exit status, once the process has ended
         self._line, theirs = Pipe()
         self._pid = os.fork()
         if not self._pid:
@@ -84,7 +84,7 @@ class Program:
         self._folder.cleanup()
 
     def ask(self, name: str, *fields: Any) -> None:
-        """Ask the player something; see its `answer_` methods for what comes."""
+        """Send the player a query. Its `answer_` methods define the replies."""
         with contextlib.suppress(OSError):  # `receive` says why it is gone
             self._line.send_bytes(packb([name, *fields]))
 
@@ -105,13 +105,13 @@ class Program:
             yield block
 
     def held(self, keys: Sequence[Any]) -> list[Held]:
-        """What lies under these keys after a run."""
+        """The values of these keys after a replay."""
         self.ask("held", keys)
         found: list[Held] = self.value()
         return found
 
     def plain_bytes(self) -> PlainBytes:
-        """Where its machines have bytes that are no msgpack."""
+        """The machine fields that hold raw bytes instead of msgpack."""
         self.ask("plain_bytes")
         return {(title, name) for title, name in self.value()}
 
@@ -136,20 +136,20 @@ class Program:
 
 
 def _words(line: str) -> list[str]:
-    """A program with its flags. Raises ConfigError for what cannot be started."""
+    """Split a program's command line. Raises ConfigError if it cannot be run."""
     if os.path.isfile(line):
         return [line]
     try:
         words = shlex.split(line)
     except ValueError as error:
-        raise ConfigError(f"{line!r} is no program with flags: {error}") from None
+        raise ConfigError(f"{line!r} is not a valid command line: {error}") from None
     if not words or not (os.path.isfile(words[0]) or (words[0] == "-m" and len(words) > 1)):
-        raise ConfigError(f"{line!r} is no program: give its file, and flags of its own behind it")
+        raise ConfigError(f"{line!r} is not a program: give its file, followed by its flags")
     return words
 
 
 def _become(words: list[str], identity: list[str], output: str) -> NoReturn:
-    """Run the program in this process, which ends with it."""
+    """Run the program in this process, then exit."""
     status = 1
     try:
         for number, path, flags in ((0, os.devnull, os.O_RDONLY), (1, output, WRITING)):
@@ -159,7 +159,7 @@ def _become(words: list[str], identity: list[str], output: str) -> NoReturn:
         is_module = words[0] == "-m"
         name, *own = words[is_module:]
         folder = os.getcwd() if is_module else os.path.dirname(os.path.abspath(name))
-        if not getattr(sys.flags, "safe_path", False):  # else nobody put a folder there
+        if not getattr(sys.flags, "safe_path", False):  # otherwise Python added no folder
             del sys.path[0]
         sys.path.insert(0, folder)
         sys.argv = [name, *identity, *own]

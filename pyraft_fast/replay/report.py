@@ -1,4 +1,4 @@
-"""What was found, for people: a summary first, then what differs by the name of its command."""
+"""Formats the result: a summary, followed by the differences for each command name."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyraft_fast.replay.judging import KEYS_MAX, Differing, Verdict
 NAMES_SHOWN: Final = 20
 BREAKS_RULES: Final = (
     "differs from run to run: a handler has to take the time and random numbers from the node, and "
-    "may not go by the order of a set"
+    "must not depend on the order of a set"
 )
 
 
@@ -27,9 +27,9 @@ def lines(verdict: Verdict, notes: Sequence[str]) -> Iterator[str]:
             f"{_count(count, 'time')}: a node gets its data from others then, or stops."
         )
     if verdict.unknown:
-        yield f"{before} has no handler {', '.join(verdict.unknown)}: is it the program of then?"
+        yield f"{before} has no handler {', '.join(verdict.unknown)}: is it the original?"
     if facts["changed"]:
-        yield f"Other code than the log was written with: {', '.join(facts['changed'])}."
+        yield f"Code that changed since the log was written: {', '.join(facts['changed'])}."
     if facts["failures"] and not before:
         failures = ", ".join(f"{name} ({count:,})" for name, count in facts["failures"].items())
         yield f"Handlers raised exceptions, as they may have done then: {failures}."
@@ -39,7 +39,7 @@ def lines(verdict: Verdict, notes: Sequence[str]) -> Iterator[str]:
         yield "Other keys differ in the end, too:"
     yield from _rows(verdict.keys, _keys_line)
     if verdict.keys_total > KEYS_MAX:
-        yield f"Of {verdict.keys_total:,} keys that differ, {KEYS_MAX:,} were looked into."
+        yield f"Of {verdict.keys_total:,} keys that differ, {KEYS_MAX:,} were traced."
     left_out = [*_left_out(verdict), *notes]
     if left_out:
         yield ""
@@ -52,11 +52,11 @@ def _left_out(verdict: Verdict) -> Iterator[str]:
     if verdict.place.index:
         yield f"entries 1 to {verdict.place.index}: the files no longer hold all of them"
     if not verdict.before:
-        yield "answers, and what was overwritten later: no file tells; --before compares them"
+        yield "answers, and what was overwritten later: not in any file; --before compares them"
     if facts["goes_on"]:
-        yield f"entries behind {facts['index']}: no snapshot holds them yet; --before runs them"
+        yield f"entries after {facts['index']}: no snapshot holds them yet; --before runs them"
     if facts["ended"]:
-        yield f"what came behind entry {facts['index']}: {facts['ended']}"
+        yield f"everything after entry {facts['index']}: {facts['ended']}"
 
 
 def _outcome(verdict: Verdict) -> str:
@@ -66,7 +66,7 @@ def _outcome(verdict: Verdict) -> str:
     if count:
         return f"{_count(count, 'command')} would do something else"
     if verdict.keys_total:
-        return f"{_count(verdict.keys_total, 'key')} would have another value"
+        return f"{_count(verdict.keys_total, 'key')} would have a different value"
     return "Some commands cannot be run"
 
 

@@ -1,6 +1,6 @@
-"""What is shown of commands and values: packed as in a snapshot on its way, compared, and as text.
+"""Packs values for transfer between processes, compares them, and formats the differences.
 
-Users' text stays text: whatever could move a terminal's cursor is written as an escape.
+Control characters in user data are escaped, so they cannot affect the terminal.
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ from pyraft_fast.worker.data.codes import ABSENT, DATABASE, freeze, thaw
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet
 
-PACKED_BYTES_MAX: Final = 4 << 20  # of a value that is looked into; of a longer one the text counts
-TEXT_MAX: Final = 80  # characters of a text that is shown from its beginning on
-SHUFFLED_MAX: Final = 20  # elements of lists that are shown whole where only their order differs
-TEXT: Final = -1  # a type code of our own: what follows is for people
+PACKED_BYTES_MAX: Final = 4 << 20  # larger values are compared by their repr
+TEXT_MAX: Final = 80  # longer strings are shown from the first difference
+SHUFFLED_MAX: Final = 20  # lists up to this length are shown whole if only the order differs
+TEXT: Final = -1  # an extra type code, for display text
 Packed: TypeAlias = bytes
 Item: TypeAlias = tuple[Any, int, Any, int | None]  # as a snapshot has them
-PlainBytes: TypeAlias = Collection[tuple[str, str]]  # of machines: where bytes are no msgpack
-Held: TypeAlias = Sequence[Any]  # of a key: its packed value, and its deadline in ms or None
+PlainBytes: TypeAlias = Collection[tuple[str, str]]  # machine fields that hold raw bytes
+Held: TypeAlias = Sequence[Any]  # a key's packed value, and its deadline in ms or None
 
 
 class Change(NamedTuple):
-    """What is another: an answer, or a key."""
+    """A difference in a reply or in a key."""
 
     what: str
     before: str
@@ -58,22 +58,22 @@ def command_line(words: list[Any]) -> str:
     return one_line(" ".join(shown_word(word) for word in words))
 
 
-# On the way
+# Packing
 
 
 def pack_value(value: Any) -> Packed:
-    """An answer, or what lies under a key."""
+    """Pack a reply or a stored value."""
     if isinstance(value, RaftException):
         return packb([TEXT, f"error: {value.wire()}"])
     try:
         packed = packb(list(freeze(value)))
-    except CommandError:  # no snapshot can hold it, as some answers
+    except CommandError:  # some replies cannot be stored
         packed = b""
     return packed if 0 < len(packed) <= PACKED_BYTES_MAX else packb([TEXT, one_line(repr(value))])
 
 
 def by_database(items: Iterable[Item]) -> Iterator[Item]:
-    """Items of a snapshot, with keys (number, key) where they are of another database than 0."""
+    """A snapshot's items. Keys outside database 0 become (number, key)."""
     number = 0
     for key, code, plain, deadline_ms in items:
         if code == DATABASE:
@@ -88,24 +88,24 @@ def name_of(key: Any) -> Any:
 
 
 def shown_key(key: Any) -> str:
-    """A key for people: `tea`, `tea in database 3`, or of a machine `orders.orders['a']`."""
+    """Format a key: `key tea`, `key tea in database 3`, or `orders.orders['a']` for a machine."""
     database, name = key if name_of(key) is not key else (0, key)
     if isinstance(database, str):
-        is_item = "." in database  # a dict of the machine, and else one of its fields
+        is_item = "." in database  # an item of a dict, as opposed to a plain field
         return one_line(f"{database}[{name!r}]" if is_item else f"{database}.{name}")
     shown = one_line(shown_word(name))
     return f"key {shown} in database {database}" if database else f"key {shown}"
 
 
 def is_packed(key: Any, plain_bytes: PlainBytes) -> bool:
-    """Whether bytes under a key are a value of a machine as msgpack."""
+    """Whether the bytes under this key are a machine's value, encoded as msgpack."""
     if name_of(key) is key or not isinstance(key[0], str):
         return False
     return (key[0], "") not in plain_bytes and key not in plain_bytes
 
 
 def held_by(store: Store, key: Any) -> Held:
-    """What lies under a key of the data, or (number, key) of another database."""
+    """The value and deadline of a key, or of (number, key) in another database."""
     if key not in store.data and name_of(key) is not key:
         return held_by(store.databases.enter(key[0]), name_of(key))
     value = pack_value(store.data[key]) if key in store.data else packb([ABSENT, None])
@@ -113,7 +113,7 @@ def held_by(store: Store, key: Any) -> Held:
 
 
 def held_in(path: str, keys: Sequence[Any]) -> list[Held]:
-    """What a snapshot has under these keys."""
+    """The values and deadlines of these keys in a snapshot."""
     found: dict[Any, Held] = dict.fromkeys(keys, (packb([ABSENT, None]), None))
     for key, code, plain, deadline_ms in by_database(read_items(path)):
         if key in found:
@@ -121,7 +121,7 @@ def held_in(path: str, keys: Sequence[Any]) -> list[Held]:
     return [found[key] for key in keys]
 
 
-# Compared
+# Comparing
 
 
 def answers_apart(before: Packed, after: Packed) -> Iterator[Change]:
@@ -134,7 +134,7 @@ def answers_apart(before: Packed, after: Packed) -> Iterator[Change]:
 def keys_apart(
     key: Any, before: Held, after: Held, plain_bytes: PlainBytes = ()
 ) -> Iterator[Change]:
-    """The differences of what lies under a key; see `Shape.plain_bytes` of machines."""
+    """The differences in a key's value and deadline. See also `Shape.plain_bytes`."""
     name = shown_key(key)
     if before[0] != after[0]:
         where, *texts = difference(before[0], after[0], is_packed(key, plain_bytes))
@@ -154,7 +154,7 @@ def _time(deadline_ms: int | None) -> str:
 
 
 def difference(before: Packed, after: Packed, is_packed: bool = False) -> tuple[str, str, str]:
-    """Where two values begin to differ (as `['a'][3]`), and what is there on both sides."""
+    """The path to the first difference, such as `['a'][3]`, and both values at that path."""
     where = ""
     old, new = _unpacked(before, is_packed), _unpacked(after, is_packed)
     while (step := next(_apart(old, new), None)) is not None:
@@ -175,19 +175,19 @@ def _unpacked(packed: Packed, is_packed: bool) -> Any:
     if code == ABSENT:
         return NOTHING
     if is_packed and type(plain) is bytes:
-        with contextlib.suppress(msgspec.DecodeError):  # another version of it had bytes there
+        with contextlib.suppress(msgspec.DecodeError):  # another version stored raw bytes
             return msgspec.msgpack.decode(plain)
     return _Said(plain) if code == TEXT else thaw(code, plain)
 
 
 def _is_shuffled(old: Any, new: Any) -> bool:
-    """Whether two lists have the same elements in another order, so they say more than one."""
+    """Whether two short lists differ only in their order."""
     is_list = isinstance(old, list | tuple | RedisList) and len(old) == len(new) <= SHUFFLED_MAX
     return is_list and sorted(map(repr, old)) == sorted(map(repr, new))
 
 
 def _apart(old: Any, new: Any) -> Iterator[tuple[Any, Any, Any]]:
-    """The elements of two containers of one kind that are not the same."""
+    """The differing elements of two containers of the same type."""
     if type(old) is not type(new):
         return
     if isinstance(old, RedisSet):

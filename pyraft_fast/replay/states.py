@@ -1,8 +1,8 @@
-"""Where two states of the data differ: keys as words of 64 bits, in blocks that mostly are equal.
+"""Finds the keys in which two states differ, by comparing blocks of 64-bit checksums ("words").
 
-A key's word stands for its type, value and deadline, as a snapshot holds them. Both states come in
-their own order, which is nearly the same: what lies behind a difference waits until it shows up on
-the other side, so memory is needed for what differs, not for all there is.
+A key's word covers its type, value and deadline as a snapshot stores them. Both states arrive in
+nearly the same order. An unmatched key is kept only until it turns up on the other side, so memory
+grows with the differences and not with the data.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ from pyraft_fast.storage.snapshot import read_items
 from pyraft_fast.worker.data.store import Store
 
 BLOCK_KEYS: Final = 1024
-Word: TypeAlias = tuple[Any, int]  # of a key
+Word: TypeAlias = tuple[Any, int]  # a key and its checksum
 
 
 def word_of(data: bytes) -> int:
-    """Stands for these bytes."""
+    """A checksum of these bytes."""
     return len(data) << 32 | crc32c(data)
 
 
 def words_of(store: Store) -> Iterator[Word]:
-    """Every key of the data."""
+    """The word of every key in a store."""
     items = store.dump_items()
     for key, value in items.data.items():
         try:
@@ -41,13 +41,13 @@ def words_of(store: Store) -> Iterator[Word]:
 
 
 def words_in(path: str) -> Iterator[Word]:
-    """Every key of a snapshot. Raises StorageError, DamagedFile."""
+    """The word of every key in a snapshot. Raises StorageError or DamagedFile."""
     for key, code, plain, deadline_ms in by_database(read_items(path)):
         yield key, word_of(packb([code, plain, deadline_ms]))
 
 
 def blocks(words: Iterable[Word], keys: int = BLOCK_KEYS) -> Iterator[bytes]:
-    """The words in blocks of so many keys, to be sent and compared as they are."""
+    """Pack words into blocks that can be sent and compared without unpacking."""
     block: list[Any] = []
     for word in words:
         block += word
@@ -58,7 +58,7 @@ def blocks(words: Iterable[Word], keys: int = BLOCK_KEYS) -> Iterator[bytes]:
 
 
 def differing(before: Iterable[bytes], after: Iterable[bytes]) -> list[Any]:
-    """The keys that are not alike on both sides."""
+    """The keys that differ between two states."""
     old: dict[Any, int] = {}
     new: dict[Any, int] = {}
     for one, other in zip_longest(before, after, fillvalue=packb([])):

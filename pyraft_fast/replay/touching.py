@@ -1,6 +1,6 @@
-"""Which keys one command touches: in the database that it works in, and in all others.
+"""Tracks the keys that one command touches, across all databases.
 
-A command of a machine changes stores with names, and one may change those of other machines, too.
+Machines keep their state in named databases, and one command can change several machines.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ Keys: TypeAlias = list[Any]
 
 
 def _nothing() -> int:
-    """What notes say of a command that changes no key."""
+    """The digest of a command that changes nothing."""
     notes = Notes()
     notes.begin()
     return notes.end("", Keyspace(), Keyspace())
@@ -24,20 +24,20 @@ UNCHANGED: Final = _nothing()
 
 
 class Touching:
-    """The notes of all databases, for the time of one command that is called at `offset`.
+    """Tracks all databases while a command at `offset` runs.
 
-    A key of another database than 0 is (number or name, key).
+    Keys outside database 0 are reported as (number or name, key).
     """
 
     def __init__(self, main: Store, offset: int) -> None:
         self._databases = main.databases
         self._own = main.databases.at(offset)
         self._others: list[Store] = []
-        self._count = 0  # of databases when these were looked up
+        self._count = 0  # how many databases existed at the last look
 
     @property
     def stores(self) -> list[Store]:
-        """All databases, that of the command first."""
+        """All databases, starting with the command's own."""
         return [self._own, *self._others]
 
     def begin(self) -> None:
@@ -49,18 +49,18 @@ class Touching:
             store.notes.begin()
 
     def _look_up(self) -> list[Store]:
-        """Get to know the databases that were entered since the last time."""
+        """Refresh the list of databases and return the new ones."""
         known = [store for store in self._databases.all() if store is not self._own]
         new = [store for store in known if store not in self._others]
         self._others, self._count = known, len(self._databases)
         return new
 
     def _entered(self) -> list[Store]:
-        """Those that this very command was the first to enter: all that they hold is its work."""
+        """The databases that this command created. It wrote everything in them."""
         return [] if self._count == len(self._databases) else self._look_up()
 
     def digest(self, name: str) -> int:
-        """It is done: what it changed, in 64 bits."""
+        """Finish tracking, and return a 64-bit digest of the changes."""
         own = self._own
         total = own.notes.end(name, own.data, own.deadlines)
         for store in self._others:
@@ -72,9 +72,9 @@ class Touching:
         return total
 
     def keys(self) -> tuple[Keys, Keys] | None:
-        """It is done: the keys that it changed, in that order, and others that it looked into.
+        """Finish tracking. Returns the changed keys in order, and those that were only fetched.
 
-        None where that is more than is noted.
+        Returns None if the command touched more keys than can be tracked.
         """
         changed: Keys = []
         fetched: Keys = []

@@ -1,8 +1,7 @@
-"""What is written down of every command while the log runs.
+"""Records the effect of each command during a replay.
 
-A `Watch` takes the place of the digests that a node makes of some entries
-(`serving.divergence.running_digest`): it has the same notes of touched keys, but of every command,
-and hears what it answers.
+A `Watch` replaces the node's running digest (`serving.divergence.running_digest`). It uses the same
+notes of touched keys, but covers every command and also sees the replies.
 """
 
 from __future__ import annotations
@@ -27,14 +26,14 @@ Function: TypeAlias = Callable[[Any, list[Any]], Any]
 
 
 class Watcher(Protocol):
-    """Writes something down of the commands of the log."""
+    """Records something about each command in the log."""
 
     def watch(self, row: Row) -> Function:
-        """What runs the row in its place, once for each command, and answers the same."""
+        """Wrap a row in a function that runs it, records it, and returns its reply."""
 
 
 class Watch(Track):
-    """Has a watcher look at every command."""
+    """Passes every command to a watcher."""
 
     def __init__(self, store: Store, watcher: Watcher) -> None:
         super().__init__(ALL, store)
@@ -44,7 +43,7 @@ class Watch(Track):
         """An entry is about to apply."""
 
     def noted(self, row: Row) -> Any:
-        """What runs in place of `row`."""
+        """The row to run in place of `row`."""
         return Row(row.name, self._watcher.watch(row), 1, UNLIMITED, row.failures)
 
     def end(self, index: int) -> None:
@@ -52,7 +51,7 @@ class Watch(Track):
 
 
 class Words:
-    """Three words of 64 bits for each command: number of its name, answer, change; in blocks."""
+    """Sends three 64-bit words per command: its name's number, its reply and its changes."""
 
     def __init__(self, store: Store, send: Callable[[bytes], None]) -> None:
         self._store = store
@@ -62,7 +61,7 @@ class Words:
         self._counts: Counter[int] = Counter()
 
     def watch(self, row: Row) -> Function:
-        """Of Watcher."""
+        """Wrap a row so that each run adds its three words."""
         touching = Touching(self._store, row.offset)
         block, name = self._block, row.name
         number = self._names.setdefault(name, len(self._names))
@@ -79,19 +78,19 @@ class Words:
         return run
 
     def flush(self) -> None:
-        """Send what has gathered."""
+        """Send the current block."""
         if self._block:
             self._counts.update(self._block[::3])
             self._send(array("Q", self._block).tobytes())
             self._block.clear()
 
     def counts(self) -> dict[str, int]:
-        """How often each command ran, by the numbers of their names."""
+        """How often each command ran, in the order in which the names were numbered."""
         return {name: self._counts[number] for name, number in self._names.items()}
 
 
 class Trace:
-    """What some commands did in full, by their number in the run, and who wrote some keys last."""
+    """Records selected commands in full, and the last writer of selected keys."""
 
     def __init__(self, store: Store, numbers: Iterable[int], keys: Iterable[Any]) -> None:
         self.seen: dict[int, list[Any]] = {}  # index, command, answer, [key, is changed, held]
@@ -101,11 +100,11 @@ class Trace:
         self._names = frozenset(map(name_of, self._keys))
         self._number = -1
         self._wrote: dict[Any, list[Any]] = {}
-        self._named: dict[Any, list[Any]] = {}  # or fetched: it may have written there by then
+        self._named: dict[Any, list[Any]] = {}  # or fetched: a possible writer
         self._wrote_all: list[Any] = []
 
     def watch(self, row: Row) -> Function:
-        """Of Watcher."""
+        """Wrap a row so that its runs are traced."""
         touching = Touching(self._store, row.offset)
 
         def run(node: Any, words: list[Any]) -> Any:
@@ -138,7 +137,7 @@ class Trace:
                 known.update((key, by) for key in mine)
 
     def writers(self) -> list[list[Any]]:
-        """[key, name, index, command] of each key: who wrote it last, or may have ("": nobody)."""
+        """[key, name, index, command] for each key's likely last writer; name is "" if none."""
         found = []
         for key in self._keys:
             by = self._wrote.get(key) or self._wrote_all or self._named.get(name_of(key)) or NOBODY

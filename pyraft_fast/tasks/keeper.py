@@ -1,9 +1,9 @@
-"""Runs the leader's tasks while this node leads and has the lease.
+"""Runs the leader tasks while this node is the leader and holds the lease.
 
-A thread of its own renews the lease, so neither a busy event loop of the program nor a slow
-callback can lose it. By this machine's steady clock a renewal counts from the moment it was asked
-for, and tasks are told to end a good while before the lease does. So they have ended when another
-node may begin, also if this one hears nothing of its cluster any more.
+A dedicated thread renews the lease, so a busy event loop or a slow callback cannot lose it. A
+renewal counts from the moment it was requested, by the local monotonic clock, and tasks are
+cancelled well before the lease expires. They have therefore ended before another node can start its
+own, even if this node is cut off.
 
     0 s           1.5 s                4 s                   6 s
     claim asked   renewal asked ...    no answer: cancel     the lease ends, others may begin
@@ -30,14 +30,14 @@ logger = logging.getLogger(__name__)
 
 LEASE_SECONDS: Final = 6.0
 RENEW_SECONDS: Final = 1.5  # between two renewals
-HELD_SECONDS: Final = 4.0  # since the last renewal was asked for, until tasks are told to end
-PATIENCE_SECONDS: Final = 1.0  # that a claim waits for the lease before it is sent again
+HELD_SECONDS: Final = 4.0  # from requesting the last renewal until tasks are cancelled
+PATIENCE_SECONDS: Final = 1.0  # how long a claim waits before it is sent again
 AGAIN_SECONDS: Final = 0.2  # after a claim that failed
-SAID_SECONDS: Final = 10.0  # that claims fail before somebody is told
+SAID_SECONDS: Final = 10.0  # how long claims may fail before we log a warning
 
 
 class Leading(Protocol):
-    """The node, as its tasks' keeper needs it."""
+    """What the keeper needs from its node."""
 
     @property
     def nid(self) -> str:
@@ -49,16 +49,16 @@ class Leading(Protocol):
 
     @property
     def term(self) -> int:
-        """Since when, so to speak."""
+        """The current Raft term."""
 
 
 def clock() -> float:
-    """Seconds of the steady clock that goes on while the machine sleeps."""
+    """Seconds on a monotonic clock that keeps running during suspend."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 class Keeper:
-    """The tasks of one node; without any it does nothing. Safe to use from any thread."""
+    """Manages one node's leader tasks, if it has any. Thread-safe."""
 
     def __init__(
         self, node: Leading, submit: Callable[[list[Any]], Future], tasks: Sequence[Task]
@@ -69,19 +69,19 @@ class Keeper:
         self._tasks = tuple(tasks)
         self._lease: Any = Calls(Lease, submit)
         self._owner = ""
-        self._news = threading.Event()  # something is to be looked at
+        self._news = threading.Event()  # wakes the thread
         self._is_ending = False
         self._thread: threading.Thread | None = None
-        self.loop: asyncio.AbstractEventLoop | None = None  # of the program, if it has one
+        self.loop: asyncio.AbstractEventLoop | None = None  # the program's, if it has one
         self._own_loop: asyncio.AbstractEventLoop | None = None
-        self._failing_since: float | None = None  # claims do
+        self._failing_since: float | None = None  # when claims began to fail
         self._is_said = False
 
     def __bool__(self) -> bool:
         return bool(self._tasks)
 
     def start(self) -> None:
-        """The node runs: tasks may begin when it leads."""
+        """Start the thread. Tasks begin once the node is the leader."""
         if not self._tasks or self._thread is not None:
             return
         self._is_ending = False
@@ -92,11 +92,11 @@ class Keeper:
         self._thread.start()
 
     def look(self) -> None:
-        """The node may have another role than before."""
+        """Wake the thread, because the node's role may have changed."""
         self._news.set()
 
     def stop(self) -> None:
-        """The node is about to stop: end the tasks, and let another node have the lease."""
+        """End the tasks and release the lease, before the node stops."""
         thread, self._thread = self._thread, None
         self._is_ending = True
         self._news.set()
@@ -120,7 +120,7 @@ class Keeper:
                 self._hold(token, asked)
 
     def _claim(self) -> int | None:
-        """The token of a new lease; None if there is none to have yet."""
+        """Claim the lease and return its token, or None if it is not available yet."""
         try:
             claim = self._lease.claim(self._owner, LEASE_SECONDS, PATIENCE_SECONDS)
             token: int | None = claim.get(None)
@@ -132,22 +132,22 @@ class Keeper:
         return token
 
     def _complain(self, error: RaftException) -> None:
-        """Say once that tasks cannot begin, if that lasts: right after a start it is usual."""
+        """Warn once if claims keep failing. A few failures are normal right after a start."""
         now = clock()
         if self._failing_since is None:
             self._failing_since, self._is_said = now, False
         if not self._is_said and now >= self._failing_since + SAID_SECONDS:
             self._is_said = True
-            logger.warning("tasks of the leader have to wait: %s", error)
+            logger.warning("leader tasks cannot start yet: %s", error)
 
     def _give_back(self, token: int, until: float) -> None:
-        """Let others have the lease at once. It ends by itself, too."""
+        """Release the lease, so that the next leader need not wait for it to expire."""
         while clock() < until:
             try:
                 self._lease.give_back(token).get(None)
                 return
             except RaftException as error:
-                logger.info("the lease of the leader's tasks cannot be given back: %s", error)
+                logger.info("could not release the lease for leader tasks: %s", error)
             if self._is_ending:
                 return
             self._news.wait(AGAIN_SECONDS)
@@ -160,7 +160,7 @@ class Keeper:
         are_done = all(run.has_ended for run in runs)
         self._end(runs, asked + LEASE_SECONDS)
         self._give_back(token, asked + LEASE_SECONDS)
-        while are_done and self._leads(term):  # by themselves: until the next leadership
+        while are_done and self._leads(term):  # they returned: do not rerun them in this term
             self._news.wait()
             self._news.clear()
 
@@ -175,7 +175,7 @@ class Keeper:
         return LoopRun(task, given, self.loop or self._make_loop(), self._news.set)
 
     def _make_loop(self) -> asyncio.AbstractEventLoop:
-        """For coroutines of a program that has no event loop."""
+        """Start an event loop for the coroutines of a program that has none."""
         if self._own_loop is None:
             loop = self._own_loop = asyncio.new_event_loop()
 
@@ -189,7 +189,7 @@ class Keeper:
         return self._own_loop
 
     def _keep(self, token: int, asked: float, term: int, runs: Sequence[Run]) -> float:
-        """Renew the lease as long as tasks may run; returns when the last renewal was asked for."""
+        """Renew the lease while tasks may run. Returns when its last renewal was requested."""
         renewal: Answer[bool] | None = None
         sent = asked
         while True:
@@ -200,7 +200,7 @@ class Keeper:
                 if kept:
                     asked = sent
                 elif kept is False:
-                    logger.warning("the lease of the leader's tasks was lost")
+                    logger.warning("lost the lease for leader tasks")
                     return asked
             now, until = clock(), asked + HELD_SECONDS
             if now >= until or not self._leads(term) or all(run.has_ended for run in runs):
@@ -213,15 +213,15 @@ class Keeper:
             self._news.wait(due - now)
 
     def _kept(self, renewal: Answer[bool]) -> bool | None:
-        """Whether a renewal has its effect; None if that is unknown."""
+        """Whether a renewal succeeded, or None if that is unknown."""
         try:
             return renewal.get(0)
         except RaftException as error:
-            logger.info("a renewal of the lease of the leader's tasks failed: %s", error)
+            logger.info("could not renew the lease for leader tasks: %s", error)
             return None
 
     def _end(self, runs: Sequence[Run], until: float) -> None:
-        """Have all tasks end; `until` another node begins no tasks."""
+        """Cancel all tasks and wait for them. Another node may start its own at `until`."""
         for run in runs:
             run.cancel()
         is_late = False
@@ -233,7 +233,7 @@ class Keeper:
             if now >= until and not is_late:
                 is_late = True
                 for run in left:
-                    run.cancel()  # once more: a coroutine may have lost it
+                    run.cancel()  # again: a coroutine may have swallowed the first one
                 logger.error(
                     "%s should have ended, and still runs: another node may run it, too",
                     ", ".join(run.title for run in left),

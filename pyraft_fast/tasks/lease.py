@@ -1,8 +1,8 @@
-"""The lease of the leader's tasks: which node may run them, as the log says.
+"""The replicated lease that decides which node runs the leader tasks.
 
-Raft elects a new leader before the old one can know that it leads no more. So to lead is not enough
-to run what must run once. The leading node claims the lease, renews it, and gives it back when its
-tasks have ended; the next one waits for that, or for the end of the lease by the log's clock.
+Raft can elect a new leader before the old one knows that it was replaced, so leadership alone is
+not exclusive. The leader claims the lease, renews it, and releases it when its tasks have ended.
+The next leader waits for that, or for the lease to expire by the log's clock.
 """
 
 from __future__ import annotations
@@ -15,21 +15,21 @@ from pyraft_fast.machines.table import Table
 
 @dataclass(frozen=True)
 class Held:
-    """Who has the lease. A process that starts anew is another owner than before."""
+    """The holder of the lease. A restarted process counts as a different owner."""
 
     owner: str
     token: int
 
 
 class Lease(Machine, name="leader-tasks", version=1):
-    """Which node runs the tasks of the leader."""
+    """Records which node runs the leader tasks."""
 
-    held: Table[str, Held]  # one item, which ends with the lease
-    newest: int = 0  # token
+    held: Table[str, Held]  # a single item that expires with the lease
+    newest: int = 0  # the last token issued
 
     @write(waits=True, grows=False)
     def claim(self, owner: str, seconds: float, patience: float) -> int | None:
-        """Takes the lease and returns its token; none if another has it for that long."""
+        """Takes the lease and returns its token, or nil if it stays taken for too long."""
         held = self.held.get("")
         if held is not None and held.owner != owner:
             self.wait(patience)
@@ -40,7 +40,7 @@ class Lease(Machine, name="leader-tasks", version=1):
 
     @write(grows=False)
     def renew(self, token: int, seconds: float) -> bool:
-        """Lets the lease last for so long from now on; false for a token that has lost it."""
+        """Extends the lease. Returns false if the token no longer holds it."""
         if not self._has(token):
             return False
         self.held.expire("", seconds)

@@ -1,6 +1,6 @@
-"""One task of the leader as it runs: a coroutine in an event loop, or a function in a thread.
+"""A running leader task: a coroutine in an event loop, or a function in a thread.
 
-A task that raises is logged and starts anew after a pause, which grows. One that returns is done.
+A task that raises is logged and restarted with exponential backoff. A task that returns is done.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ from pyraft_fast.errors import ConfigError
 
 logger = logging.getLogger(__name__)
 
-PAUSE_SECONDS: Final = 1.0  # before a task that has raised starts anew; twice as long each time
+PAUSE_SECONDS: Final = 1.0  # before a failed task restarts; doubles each time
 PAUSE_SECONDS_MAX: Final = 30.0
 Task = Callable[..., Any]
 
 
 class Run(Protocol):
-    """One task, from its beginning to its end."""
+    """A task that was started."""
 
     title: str
 
     @property
     def has_ended(self) -> bool:
-        """Whether nothing of it runs any more."""
+        """Whether it has stopped completely."""
 
     def cancel(self) -> None:
         """Ask it to end."""
@@ -42,14 +42,14 @@ def title_of(task: Task) -> str:
 
 
 def is_coroutine(task: Task) -> bool:
-    """Whether a call makes a coroutine."""
+    """Whether calling the task returns a coroutine."""
     return inspect.iscoroutinefunction(task) or inspect.iscoroutinefunction(
         getattr(task, "__call__", None)  # noqa: B004 - an object with an async __call__
     )
 
 
 def check_task(task: Any) -> None:
-    """Raise ConfigError for what cannot be called as a task."""
+    """Raise ConfigError unless `task` has the signature of a leader task."""
     example = "async def ship(node, token)"
     given = 2
     if callable(task) and not is_coroutine(task):
@@ -58,14 +58,14 @@ def check_task(task: Any) -> None:
         inspect.signature(task).bind(*range(given))
     except TypeError as error:
         raise ConfigError(
-            f"{title_of(task)} cannot be a task of the leader: {error}. It looks like {example}"
+            f"{title_of(task)} cannot be a leader task: {error}. Define it like {example}"
         ) from None
-    except ValueError:  # nobody knows its arguments
+    except ValueError:  # its signature is not available
         return
 
 
 def pauses() -> Iterator[float]:
-    """How long to wait before a task starts anew, each time it has failed."""
+    """The delays before successive restarts of a failing task."""
     seconds = PAUSE_SECONDS
     while True:
         yield seconds
@@ -73,7 +73,7 @@ def pauses() -> Iterator[float]:
 
 
 def _log_failure(title: str, seconds: float) -> None:
-    logger.exception("task %s of the leader failed; it starts anew in %.0f s", title, seconds)
+    logger.exception("leader task %s failed; restarting it in %.0f s", title, seconds)
 
 
 class LoopRun:
@@ -93,15 +93,15 @@ class LoopRun:
 
     @property
     def has_ended(self) -> bool:
-        """Of Run. A loop that is closed runs nothing."""
+        """Whether the coroutine has finished or its loop is closed."""
         return self._is_done or self._loop.is_closed()
 
     def cancel(self) -> None:
-        """Of Run."""
+        """Cancel the coroutine."""
         self._in_loop(self._cancel)
 
     def _in_loop(self, action: Callable[[], None]) -> None:
-        with contextlib.suppress(RuntimeError):  # it is closed
+        with contextlib.suppress(RuntimeError):  # the loop is closed
             self._loop.call_soon_threadsafe(action)
 
     def _begin(self) -> None:
@@ -114,7 +114,7 @@ class LoopRun:
 
     def _done(self, running: asyncio.Task[None]) -> None:
         if not running.cancelled():
-            running.exception()  # looked at: sys.exit() has ended the loop with it
+            running.exception()  # mark it as retrieved: sys.exit() already ended the loop
         self._is_done = True
         self._told()
 
@@ -129,7 +129,7 @@ class LoopRun:
 
 
 class ThreadRun:
-    """A function in a thread of its own, which looks at an event that tells it to end."""
+    """A function in its own thread, which watches an event to know when to stop."""
 
     def __init__(self, task: Task, given: tuple[Any, ...], told: Callable[[], None]) -> None:
         self.title = title_of(task)
@@ -140,7 +140,7 @@ class ThreadRun:
         threading.Thread(target=self._run, name=f"task {self.title}", daemon=True).start()
 
     def cancel(self) -> None:
-        """Of Run."""
+        """Set the event that asks the function to return."""
         self._ending.set()
 
     def _run(self) -> None:

@@ -1,4 +1,4 @@
-"""Compares the nodes of a test when it has run, so that the test fails and not what cleans up."""
+"""Compares the nodes after a test, so that a difference fails the test, not its teardown."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ CLUSTER: Final = pytest.StashKey[Cluster]()
 
 
 class Checking:
-    """Hooks that are there from the first test with a cluster on."""
+    """pytest hooks, registered when the first test asks for a cluster."""
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, Any, Any]:
-        """A test runs."""
+        """Run a test and then compare its nodes."""
         cluster = item.stash.get(CLUSTER, None)
         try:
             result = yield
         except Exception:
-            if cluster is not None:  # it may have failed for that very reason
+            if cluster is not None:  # a difference may be why the test failed
                 with contextlib.suppress(Exception):
                     if found := differences(cluster):
                         item.add_report_section("call", "nodes that differ", found)
@@ -37,7 +37,7 @@ class Checking:
 
 
 def differences(cluster: Cluster) -> str:
-    """What was found, as a text."""
+    """The report of differences, or "" if there are none."""
     try:
         cluster.check()
     except Differs as error:
@@ -47,7 +47,7 @@ def differences(cluster: Cluster) -> str:
 
 @contextlib.contextmanager
 def watch(plugins: pytest.PytestPluginManager, item: pytest.Item) -> Iterator[Cluster]:
-    """A cluster for a test, which is compared behind it."""
+    """Provide a cluster whose nodes are compared after the test."""
     if not plugins.has_plugin(NAME):
         plugins.register(Checking(), NAME)
     with contextlib.suppress(NotRun):

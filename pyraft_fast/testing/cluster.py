@@ -1,7 +1,7 @@
-"""A cluster in the hands of a test: several nodes in one process, one log, time that is told.
+"""A cluster for tests: several nodes in one process, with one log and a simulated clock.
 
-Nothing waits and nothing happens by itself. A command goes the way it goes on real nodes, from the
-front of one through the log into the data of all, and its answer is there when the call returns.
+Nothing blocks and nothing runs in the background. A command takes the same path as on real nodes,
+through one node and the log into the data of all, and its reply is ready when the call returns.
 """
 
 from __future__ import annotations
@@ -40,22 +40,23 @@ ENTRY_SECONDS: Final = 0.001  # between two entries
 
 
 UNSEEN: Final = (
-    "so its commands were not run in another process, and nobody would see that they depend on the "
+    "so its commands were not run in another process, which would reveal a dependence on the "
     "order of a set or on a variable"
 )
 
 
-REFUSED: Final = "writes were refused that cannot do the same on every node:"
+REFUSED: Final = "these writes were refused because they are not deterministic:"
 
 
 class NotCompared(UserWarning):
-    """A part of the comparison was left out; the message says why."""
+    """Part of the comparison was skipped; the message says why."""
 
 
 class Cluster:
-    """A program's commands on several nodes in one process.
+    """Runs a program's commands on several nodes in one process.
 
-    `machines` may also be named later, by `cluster[Orders]`; `handlers` is a handler table.
+    `handlers` is a handler table. Machines that are not listed here are added on first use, as in
+    `cluster[Orders]`.
     """
 
     def __init__(
@@ -63,9 +64,9 @@ class Cluster:
     ) -> None:
         stop_script()
         if nodes < 1:
-            raise ConfigError(f"a cluster of {nodes} nodes has nobody to run a command")
+            raise ConfigError(f"a cluster needs at least one node, not {nodes}")
         self._lock = threading.RLock()
-        self.thread = threading.get_ident()  # of Log
+        self.thread = threading.get_ident()  # the thread that is using the cluster
         self._timeline = Timeline()
         self._history = History()
         self._program = Program(self._is_used)
@@ -87,7 +88,7 @@ class Cluster:
 
     @contextlib.contextmanager
     def _working(self) -> Iterator[None]:
-        """Only one thread has the cluster at a time."""
+        """Give the calling thread exclusive use of the cluster."""
         with self._lock:
             self.thread = threading.get_ident()
             yield
@@ -99,7 +100,7 @@ class Cluster:
         )  # fmt: skip
 
     def _agree(self) -> None:
-        """Let commands mean what they do in this release: a cluster begins with less."""
+        """Raise the agreement level to that of this release."""
         batch = _entry.Batch()
         batch.add([AGREE, 0, Agreement(level=LEVEL).encode()], SYSTEM_OFFSET)
         self._write(_entry.KIND_COMMANDS, 1, batch.take())
@@ -115,9 +116,9 @@ class Cluster:
 
     @property
     def later(self) -> Later:
-        """The same for commands whose answer may come later: `cluster.later[Queue].take(60)`.
+        """Calls that may be answered later: `cluster.later[Queue].take(60)`.
 
-        What they return has `done()` and `get()`, and `get()` lets time pass until it is there.
+        The result has `done()` and `get()`. `get()` advances the clock until the reply is ready.
         """
         return Later(self)
 
@@ -136,7 +137,7 @@ class Cluster:
 
     @property
     def node(self) -> RaftNode:
-        """The node that leads, for code that takes one: `request`, `sync` and the like answer."""
+        """The current leader, for code that needs a node. `request`, `sync` and the like work."""
         return self._leader.node
 
     # Faults and time
@@ -147,7 +148,7 @@ class Cluster:
         return BEGINNING + timedelta(seconds=self._timeline.seconds)
 
     def pass_time(self, seconds: float | timedelta) -> None:
-        """Let time pass: items and waits come to their ends."""
+        """Advance the clock, so that items expire and blocked commands time out."""
         if isinstance(seconds, timedelta):
             seconds = seconds.total_seconds()
         if seconds < 0:
@@ -160,7 +161,7 @@ class Cluster:
             self._tick()
 
     def _step(self, until: float) -> bool:
-        """Go on to what happens next, at most to `until`; False when that is reached."""
+        """Advance to the next event. Returns False if there is none before `until`."""
         due_ms = self._leader.node.store.databases.next_deadline_ms()
         due = until if due_ms is None else (due_ms - _ms(0)) / 1000
         timer = self._timeline.next_timer
@@ -174,13 +175,13 @@ class Cluster:
         return True
 
     def _tick(self) -> None:
-        """An entry without commands: its time does something."""
+        """Append an empty entry, which advances the log's clock."""
         if self._has_majority:
             self._write(_entry.KIND_NOOP)
         self._settle()
 
     def change_leader(self) -> None:
-        """Let the next node lead."""
+        """Make the next reachable node the leader."""
         with self._working():
             at = self._replicas.index(self._leader)
             order = self._replicas[at + 1 :] + self._replicas[: at + 1]
@@ -198,9 +199,9 @@ class Cluster:
 
     @contextlib.contextmanager
     def cut(self, node: int, *more: int) -> Iterator[None]:
-        """Let nodes (1, 2, ...) be out of reach: they miss what is written, and get it at the end.
+        """Disconnect nodes (1, 2, ...) for a `with` block. They catch up when it exits.
 
-        If a majority is, commands are refused.
+        Commands are refused while a majority is disconnected.
         """
         chosen = [self._replica(number) for number in (node, *more)]
         with self._working():
@@ -225,7 +226,7 @@ class Cluster:
         return 2 * sum(not one.is_cut for one in self._replicas) > len(self._replicas)
 
     def _reach(self) -> None:
-        """Other nodes than before are out of reach."""
+        """Adjust to a change in which nodes are reachable."""
         for one in self._replicas:
             one.serve(self._has_majority and not one.is_cut)
         if self._leader.is_cut and self._has_majority:
@@ -233,10 +234,10 @@ class Cluster:
         self._settle()
 
     def restart(self) -> None:
-        """Let all nodes stop and come back.
+        """Restart all nodes.
 
-        One comes back from a snapshot, one from an older snapshot and the log behind it, all others
-        from the log alone.
+        One recovers from a new snapshot, one from an older snapshot and the rest of the log, and
+        the others from the log alone.
         """
         with self._working():
             self._settle()
@@ -244,9 +245,9 @@ class Cluster:
             self._restart([self._snapshot, before])
 
     def upgrade(self, *machines: type[Machine]) -> None:
-        """Let all nodes come back with new versions of machines, which find the state of the old.
+        """Restart all nodes with new versions of machines, keeping their state.
 
-        They replace those of the same names. What the log has had is compared before.
+        Each replaces the machine of the same name. The commands so far are compared first.
         """
         with self._working():
             self.check()
@@ -259,7 +260,7 @@ class Cluster:
             self._restart([])
 
     def _restart(self, snapshots: Sequence[Saved]) -> None:
-        """Let each node come back from one of these, or from where the log begins."""
+        """Restart each node from its snapshot, or from the start of the log if it has none."""
         self._starts += 1
         for place, old in enumerate(self._replicas):
             saved = snapshots[place] if place < len(snapshots) else self._entries.base
@@ -279,10 +280,10 @@ class Cluster:
             self._leader.write(path)
         return Saved(path, len(self._history.done))
 
-    # Of Log
+    # The `replica.Log` protocol
 
     def append(self, origin: int, start: int, batch: int, count: int, payload: bytes) -> None:
-        """Of Log."""
+        """Append a batch to the log, if there is a majority."""
         if self._has_majority:
             self._write(_entry.KIND_COMMANDS, count, payload, (origin, start, batch))
             self._timeline.call_soon(self._deliver)
@@ -293,7 +294,7 @@ class Cluster:
         self._entries.add(kind, self._term, _ms(self._timeline.seconds), *what)
 
     def ask_index(self, replica: Replica, context: int) -> None:
-        """Of Log."""
+        """Give a replica the commit index for a round of reads."""
         if self._has_majority and not replica.is_cut:
             index, now_ms = self._entries.last, _ms(self._timeline.seconds)
             self._timeline.call_soon(
@@ -301,17 +302,17 @@ class Cluster:
             )
 
     def submit(self, replica: Replica, call: Call) -> None:
-        """Of Log."""
+        """Run a call on a replica."""
         with self._working():
             self._now(replica).front.calls.submit(call)
             self._settle()
 
     def _now(self, replica: Replica) -> Replica:
-        """The same node since its last start."""
+        """The replica that has replaced this one after restarts, or else itself."""
         return self._replicas[replica.number - 1]
 
     def wait_for(self, future: Future, seconds: float | None) -> None:
-        """Of Log."""
+        """Advance the clock until the future is done."""
         with self._working():
             until = None if seconds is None else self._timeline.seconds + seconds
             while not future.done():
@@ -320,21 +321,21 @@ class Cluster:
                     raise NoAnswer(f"no answer within {seconds} s of the cluster's time")
                 if timer is None:
                     raise RaftException(
-                        f"{future.cmd[0]} waits for what nobody can write meanwhile: call it with "
+                        f"{future.cmd[0]} would wait forever: call it with "
                         "`cluster.later`, write, and then get the answer"
                     )
                 self._step(timer + ENTRY_SECONDS)
 
     def _deliver(self) -> None:
-        """Let every node that is reached have the log."""
+        """Apply the log on every reachable node."""
         others = (one for one in self._replicas if one is not self._leader)
-        for replica in (self._leader, *others):  # what it refuses is what the test is told
+        for replica in (self._leader, *others):  # the leader first: the test sees its errors
             if not replica.is_cut:
                 for record in self._entries.after(replica.applier.index):
                     replica.take(record)
 
     def _settle(self) -> None:
-        """Do all that is to be done now."""
+        """Run until nothing is left to do at the current time."""
         self._deliver()
         self._timeline.run()
         while any(one.dirty for one in self._replicas):
@@ -348,7 +349,7 @@ class Cluster:
     # Comparing
 
     def check(self) -> None:
-        """Compare what all commands did on all nodes, and when the log runs again.
+        """Compare the effect of every command across the nodes and with replays of the log.
 
         Raises Differs, an AssertionError. The fixture does this after each test.
         """
@@ -379,7 +380,7 @@ class Cluster:
 
     @contextlib.contextmanager
     def _telling(self) -> Iterator[None]:
-        """Warn where something cannot be compared."""
+        """Turn a failure to compare into a warning."""
         try:
             yield
         except (NotFound, NotRun) as error:
@@ -397,13 +398,13 @@ class Cluster:
             self.close()
 
     def close(self) -> None:
-        """Remove the files of snapshots."""
+        """Remove the snapshot files."""
         if self._folder is not None:
             self._folder.cleanup()
 
 
 def answer_of(answer: Any) -> Any:
-    """Wait for an answer. What it raises begins where the test is, and not in here."""
+    """Wait for a reply. Errors are raised without our frames in their traceback."""
     __tracebackhide__ = True
     try:
         return answer.get(None)
@@ -412,7 +413,7 @@ def answer_of(answer: Any) -> Any:
 
 
 class AtOnce:
-    """The commands of a machine, which return the answers themselves."""
+    """A machine's commands as calls that return their result directly."""
 
     def __init__(self, kind: type[Machine], ask: Ask) -> None:
         self._kind = kind

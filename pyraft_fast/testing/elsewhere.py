@@ -1,7 +1,7 @@
-"""Runs a log once more in another process: with another hash seed, clock and environment.
+"""Replays a log in the twin: a process with a different hash seed, clock and environment.
 
-There is one for all tests of a process. It is started for the first log, imports the program's
-modules by their names, and ends with this process.
+All tests in a process share one twin. It starts on first use, imports the program's modules by
+name, and exits with this process.
 """
 
 from __future__ import annotations
@@ -34,10 +34,10 @@ class NotRun(RaftException):
 
 
 class Elsewhere:
-    """The other process. One thread at a time."""
+    """A handle on the twin process. Not thread-safe."""
 
     def __init__(self) -> None:
-        self.pid = os.getpid()  # whose it is: a forked process needs one of its own
+        self.pid = os.getpid()  # a forked process needs its own twin
         theirs, mine = os.pipe()
         back, answers = os.pipe()
         self._line, self._answers = Connection(mine, readable=False), Connection(back)
@@ -53,7 +53,7 @@ class Elsewhere:
         os.close(answers)
 
     def begin(self, places: Places, entries: Entries) -> None:
-        """Let it run this log; `done` gets what came of it. Raises NotRun."""
+        """Send the twin a log to replay; `done` fetches the results. Raises NotRun."""
         try:
             self._line.send_bytes(packb([sys.path, *places, entries.base]))
             for block in blocks(entries.records):
@@ -62,7 +62,7 @@ class Elsewhere:
             raise self._ended() from None
 
     def done(self) -> Iterator[Done]:
-        """What each command did there. Raises NotRun."""
+        """What each command did in the twin. Raises NotRun."""
         for part in parts_of(iter(self._receive, END)):
             name, answer, held, added = unpackb(part)
             found: dict[Any, Held] = {hashable(key): tuple(rest) for key, *rest in held}
@@ -72,7 +72,7 @@ class Elsewhere:
         try:
             if not self._answers.poll(ANSWER_SECONDS):
                 self.close()
-                raise NotRun(f"another process did not end it within {ANSWER_SECONDS:.0f} s")
+                raise NotRun(f"the replay process did not finish within {ANSWER_SECONDS:.0f} s")
             block = self._answers.recv_bytes()
             if block == FAILED:
                 raise NotRun(self._answers.recv_bytes().decode())
@@ -82,10 +82,10 @@ class Elsewhere:
 
     def _ended(self) -> NotRun:
         self.close()
-        return NotRun(f"another process ended with status {self._process.returncode} while it ran")
+        return NotRun(f"the replay process exited with status {self._process.returncode}")
 
     def close(self) -> None:
-        """End it."""
+        """Stop the twin."""
         self._line.close()
         self._answers.close()
         with contextlib.suppress(OSError):
@@ -99,7 +99,7 @@ class Elsewhere:
 
 
 def other_zone() -> str:
-    """A time zone in which it is another day, and another hour."""
+    """A time zone whose date and hour both differ from ours."""
     ahead = -time.timezone // 3600 + (13 if time.localtime().tm_hour >= 12 else -13)
     return f"TWIN{-ahead:+d}"
 
@@ -108,7 +108,7 @@ _running: list[Elsewhere] = []
 
 
 def elsewhere() -> Elsewhere:
-    """The other process, which is started if there is none."""
+    """Return the twin, starting it if necessary. Raises NotRun inside a twin."""
     if IN_TWIN in os.environ:  # or each twin would import the program and start another
         raise NotRun("the twin process does not start a twin of its own")
     if not _running or _running[0].pid != os.getpid() or _running[0].is_closed:

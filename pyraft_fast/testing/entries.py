@@ -1,4 +1,4 @@
-"""The log of a cluster in a test: all entries from its beginning on, or from a snapshot."""
+"""The log of a test cluster: all entries since the start, or since a snapshot."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ LOG_BYTES_MAX: Final = 1 << 30
 class Saved(NamedTuple):
     """A snapshot, and how many commands of the history are in it."""
 
-    path: str = ""  # "": the beginning
+    path: str = ""  # empty for the start of the log
     done: int = 0
 
 
 class Entries:
-    """What follows `base`, whose last entry is `behind`."""
+    """The entries that follow the snapshot `base`, which ends at index `behind`."""
 
     def __init__(self, base: Saved = Saved(), behind: int = 0) -> None:  # noqa: B008 - a constant
         self.base = base
@@ -32,16 +32,16 @@ class Entries:
         return self._behind + len(self.records)
 
     def after(self, index: int) -> list[bytes]:
-        """The entries behind this one."""
+        """The entries after this index."""
         return self.records[index - self._behind :]
 
     def add(
         self, kind: int, term: int, time_ms: int, count: int = 0, payload: bytes = b"",
         session: tuple[int, int, int] = (0, 0, 0),
     ) -> None:  # fmt: skip
-        """Append one; `session` is its origin, start and batch."""
+        """Append an entry. `session` is its (origin, start, batch)."""
         record = _entry.seal(kind, self.last + 1, term, time_ms, *session, count, payload)
         self._bytes += len(record)
         if self._bytes > LOG_BYTES_MAX:
-            raise ConfigError(f"the log of a test may have {LOG_BYTES_MAX >> 20} MiB; make it two")
+            raise ConfigError(f"the test's log exceeds {LOG_BYTES_MAX >> 20} MiB; split the test")
         self.records.append(record)

@@ -1,4 +1,4 @@
-"""Sequences of a program's commands that hypothesis makes up, and shrinks where one fails."""
+"""Generates command sequences with hypothesis, and shrinks the ones that fail."""
 
 from __future__ import annotations
 
@@ -20,39 +20,39 @@ from pyraft_fast.testing.values import Own, Strategy, values_of
 
 EXAMPLES: Final = 100
 STEPS_MAX: Final = 30
-WRITES_FOR_ONE: Final = 3  # of each kind, for a read or something that happens to nodes
-PARTS: Final = 3  # of a sequence
-MORE_MAX: Final = 3  # words behind the parameters
+WRITES_FOR_ONE: Final = 3  # weight of each write, relative to a read or an event
+PARTS: Final = 3  # lists that are joined into one sequence
+MORE_MAX: Final = 3  # values for `*args`
 EVENTS: Final = (
     Event("change_leader"), Event("restart"), Event("pass_time", (1,)), Event("pass_time", (3600,)),
 )  # fmt: skip
-ANSWERS: Final = (LookupError, ValueError)  # what commands may raise: clients get it as an error
+ANSWERS: Final = (LookupError, ValueError)  # allowed exceptions: clients get them as errors
 
 
 class Fails(AssertionError):
-    """A sequence of commands that should not end like this; the message has it as a test."""
+    """A command sequence failed. The message contains a test that reproduces it."""
 
 
 def commands(
     *machines: type[Machine], values: Own | None = None, steps_max: int = STEPS_MAX
 ) -> st.SearchStrategy[list[Step]]:
-    """Lists of steps, each of which has `run(cluster)`: commands, and what happens to nodes.
+    """A strategy for lists of commands and cluster events. Each step has `run(cluster)`.
 
-    Arguments follow from the annotations. `values` has strategies to be taken instead, by the name
-    of a parameter or field, or by type: `{"amount": st.integers(1, 5)}`.
+    Arguments are generated from the annotations. `values` overrides the strategy for a parameter
+    name, a field name or a type: `{"amount": st.integers(1, 5)}`.
     """
     own = values or {}
     methods = [(kind, *one) for kind in machines for one in shape_of(kind).methods.items()]
     writes = [_calls(*one, own) for one in methods if one[2].is_write]
     reads = [_calls(*one, own) for one in methods if not one[2].is_write]
     steps = st.one_of(*writes * WRITES_FOR_ONE, *reads, st.sampled_from(EVENTS))
-    # Lists of hypothesis have about five elements: what takes more commands would not be found.
+    # hypothesis makes lists of about five elements, too few for many bugs, so we join several.
     parts = [st.lists(steps, max_size=steps_max // PARTS) for _ in range(PARTS)]
     return st.tuples(*parts).map(lambda some: [*chain(*some)])
 
 
 def _calls(kind: type[Machine], name: str, method: Method, own: Own) -> Strategy:
-    """Calls of one command, with some or all of the arguments that may be left out."""
+    """Calls of one command, with any number of its optional arguments."""
     known = [own.get(one.name, values_of(one.form.kind, own)) for one in method.parameters]
     args: Strategy = st.one_of(
         *(st.tuples(*known[:count]) for count in range(method.least, len(known) + 1))
@@ -73,14 +73,14 @@ def fuzz(
     steps_max: int = STEPS_MAX,
     random_seed: int | None = None,
 ) -> None:
-    """Try sequences of commands, with restarts, other leaders and time that passes between them.
+    """Try command sequences, interleaved with restarts, leader changes and passing time.
 
-    Raises Fails with the shortest sequence that fails, as code. It fails if nodes differ, if
-    `invariant(cluster)` is False or raises after a step, and if a command raises what is neither a
-    RaftException nor one of `raises`. Each time the same are tried, but for `random_seed`.
+    Raises Fails with the shortest failing sequence, as code. A sequence fails if nodes differ, if
+    `invariant(cluster)` returns False or raises after a step, or if a command raises anything other
+    than a RaftException or one of `raises`. The sequences change only with `random_seed`.
     """
     __tracebackhide__ = True
-    Cluster(*machines).close()  # what is wrong with a machine itself needs no sequence
+    Cluster(*machines).close()  # report an invalid machine directly
     failed: list[tuple[list[Step], BaseException]] = []
 
     def try_steps(steps: list[Step]) -> None:
@@ -120,20 +120,20 @@ def fuzz(
 
 
 def _try(run: Callable[[], Any], raises: tuple[type[BaseException], ...]) -> Any:
-    """What one step does or answers; what a client would be told as an error is fine."""
+    """Run one step and return its result, ignoring errors that a command is allowed to raise."""
     try:
         return run()
     except HandlerError as error:
         if not isinstance(error.__cause__, raises):
             raise
     except RaftException as error:
-        if type(error) is CommandError:  # of this package: about what the program does
+        if type(error) is CommandError:  # raised by us, about a mistake in the program
             raise
     return None
 
 
 def cause_of(error: BaseException) -> BaseException:
-    """What a command has raised, without what made an answer of it."""
+    """The exception that the command raised, without our wrapper."""
     return error.__cause__ or error
 
 

@@ -1,7 +1,7 @@
-"""What every command of the log did, and where a replica did something else.
+"""Records what each command in the log did, and where a replica did something different.
 
-The first replica that applies an entry says what its commands did. All others are compared with
-that: replicas, those that come back from a snapshot, and whoever runs the log again later.
+The first replica to apply an entry sets the reference. Every later run is compared with it: on
+other replicas, after a restart, and in replays.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from pyraft_fast.worker.data.codes import PLAIN
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.waiting import Wait
 
-ADDRESS: Final = re.compile(r" at 0x[0-9a-f]+")  # of an object that nobody can send
-EVERYTHING: Final = "@everything"  # in place of a key: more was touched than is noted
+ADDRESS: Final = re.compile(r" at 0x[0-9a-f]+")  # in a default repr
+EVERYTHING: Final = "@everything"  # stands in for more keys than can be tracked
 
 
 class Done(NamedTuple):
@@ -30,12 +30,12 @@ class Done(NamedTuple):
 
     name: str
     answer: bytes
-    held: dict[Any, Held]  # what then lay under the keys that it touched
-    added: list[Any]  # the last keys of each database, as far as it touched them, in their order
+    held: dict[Any, Held]  # the resulting values of the keys it touched
+    added: list[Any]  # the touched keys at the end of each database, in order
 
 
 class Difference(NamedTuple):
-    """A command that did something else `where`."""
+    """A command that had a different effect in the place that `where` describes."""
 
     number: int
     where: str
@@ -44,17 +44,17 @@ class Difference(NamedTuple):
 
 
 class History:
-    """Of one cluster."""
+    """The commands of one cluster and their effects."""
 
     def __init__(self) -> None:
         self.done: list[Done] = []
-        self.words: list[Any] = []  # of each of them
+        self.words: list[Any] = []  # the arguments of each command
         self.differences: list[Difference] = []
-        self.refused: dict[str, None] = {}  # why writes were refused that cannot do the same twice
-        self.ended: BaseException | None = None  # what a handler cannot answer, such as Ctrl-C
+        self.refused: dict[str, None] = {}  # why nondeterministic writes were refused
+        self.ended: BaseException | None = None  # an interruption, such as Ctrl-C
 
     def take(self, number: int, where: str, words: Any, done: Done) -> None:
-        """A command ran `where`."""
+        """Record the first run of a command, or compare a later one."""
         if number == len(self.done):
             self.done.append(done)
             self.words.append(words)
@@ -62,22 +62,22 @@ class History:
             self.compare(number, where, done)
 
     def compare(self, number: int, where: str, done: Done) -> None:
-        """A command that is known ran `where`, too."""
+        """Compare a run of a command with its first run."""
         if self.done[number] != done:
             self.differences.append(Difference(number, where, self.done[number], done))
 
     def failure(self, name: str, error: BaseException) -> HandlerError:
-        """What a handler's exception is to a client; who called it finds that as the cause."""
+        """The error that a client gets for a handler's exception, which becomes its cause."""
         if not isinstance(error, (Exception, SystemExit)):
-            self.ended = error  # of who watches the test, and not of the handler
-        known = Row(name, str, 1, UNLIMITED, {name: 1})  # it is told, so it need not be logged
+            self.ended = error  # meant for the test run, not for the handler
+        known = Row(name, str, 1, UNLIMITED, {name: 1})  # counts as seen, so it is not logged
         failure = known.failure(error)
         failure.__cause__ = error
         return failure
 
 
 class Recorder:
-    """Tells a history what the commands of one replica do."""
+    """Reports the effects of one replica's commands to a history."""
 
     def __init__(self, store: Store, history: History, where: str, number: int) -> None:
         self._store = store
@@ -86,7 +86,7 @@ class Recorder:
         self.number = number  # of the next command
 
     def watch(self, row: Row) -> Function:
-        """Of `replay.watching.Watcher`."""
+        """Wrap a row so that its runs are recorded; see `replay.watching.Watcher`."""
         touching = Touching(self._store, row.offset)
 
         def run(node: Any, words: list[Any]) -> Any:
@@ -100,10 +100,7 @@ class Recorder:
         return run
 
     def _run(self, row: Row, node: Any, words: list[Any]) -> Any:
-        """As `Row.perform`.
-
-        Where a command runs first it is watched for what differs between nodes.
-        """
+        """Like `Row.perform`, but the first run of a command is guarded against nondeterminism."""
         is_first = self.number == len(self._history.done)
         try:
             with guarding(row.name) if is_first else nullcontext():
@@ -126,7 +123,7 @@ class Recorder:
 
 
 def last_keys(store: Store, changed: set[Any]) -> list[Any]:
-    """The last keys of a database that are among the changed ones: their order is that of reads."""
+    """The changed keys at the end of a database. Their order matters, since reads can see it."""
     found = []
     number = store.number
     for key in reversed(store.data):
@@ -138,7 +135,7 @@ def last_keys(store: Store, changed: set[Any]) -> list[Any]:
 
 
 def packed(answer: Any) -> bytes:
-    """An answer as it can be compared."""
+    """A reply in a form that can be compared."""
     if isinstance(answer, Wait):
         answer = "(nothing yet)"
     elif isinstance(answer, (set, frozenset)):  # clients get it in any order

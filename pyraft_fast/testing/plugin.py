@@ -1,7 +1,7 @@
-"""The pytest plugin: the fixture `cluster`.
+"""The pytest plugin that provides the `cluster` fixture.
 
-pytest imports this in every test suite of an environment that has this package, so it imports
-nothing of it, and has no hooks, before a test asks for the fixture.
+pytest loads it for every test suite in an environment that has this package. It therefore imports
+nothing of ours and registers no hooks until a test asks for the fixture.
 """
 
 from __future__ import annotations

@@ -26,18 +26,18 @@ WRITES: Final = {"w", "e"}  # flags of a handler table
 
 
 class Place(NamedTuple):
-    """Where something is defined."""
+    """The location of a definition."""
 
     module: str
     file: str
-    name: str  # within the module, with dots
+    name: str  # qualified name within the module
 
 
 Places: TypeAlias = "tuple[list[Place], list[tuple[str, Place, str, int, int]]]"
 
 
 class NotFound(RaftException):
-    """Something of the program is in this process alone."""
+    """Part of the program cannot be imported by another process."""
 
 
 def place_of(value: Any) -> Place:
@@ -50,42 +50,42 @@ def place_of(value: Any) -> Place:
     if module is None or file is None or not name:
         shown = getattr(value, "__qualname__", None) or repr(value)
         raise NotFound(f"{shown} is not defined at the top of a module")
-    is_main = module.__name__ == "__main__"  # under that name it would start its node
+    is_main = module.__name__ == "__main__"  # under that name, its main guard would run
     return Place(MAIN if is_main else module.__name__, str(file), name)
 
 
 @cache
 def built_in() -> dict[str, Any]:
-    """Entries of the commands that every node has."""
+    """The table entries of the built-in commands."""
     worker = MergedWorker(None, BaseWorker(), RedisWorker())
     return {name: worker.get_handler(name) for name in worker.names()}
 
 
 class BuiltIn(Worker):
-    """A worker with these: to make its own tables takes longer than most tests."""
+    """A worker that shares the built-in entries. Building them takes longer than most tests."""
 
     def names(self) -> Iterable[str]:
-        """Of Worker."""
+        """The names of the built-in commands."""
         return built_in()
 
     def get_handler(self, name: str) -> Any:
-        """Of Worker."""
+        """The entry for a name, or None."""
         return built_in().get(name)
 
 
-_pure: Final[WeakSet[Any]] = WeakSet()  # functions that were looked at
+_pure: Final[WeakSet[Any]] = WeakSet()  # functions that passed the check
 
 
 def check(function: Any, name: str, owner: type | None = None) -> None:
-    """Raise ConfigError for a write whose code cannot do the same on every node."""
+    """Raise ConfigError if a write is not deterministic."""
     if function not in _pure:
         check_pure(function, name, owner)
-        with suppress(TypeError):  # not every object that can be called can be remembered
+        with suppress(TypeError):  # some callables do not support weak references
             _pure.add(function)
 
 
 def check_machine(kind: type[Machine]) -> None:
-    """The same for all writes of a machine."""
+    """Check all writes of a machine."""
     for method in shape_of(kind).methods.values():
         if method.is_write:
             check(method.function, method.name, kind)
@@ -94,7 +94,7 @@ def check_machine(kind: type[Machine]) -> None:
 
 
 class Program(MutableMapping[str, Any]):
-    """What every replica has. As a mapping it is the handler table, as far as the test says it."""
+    """The code that every replica runs. As a mapping, it holds the handlers that the test adds."""
 
     def __init__(
         self,
@@ -102,7 +102,7 @@ class Program(MutableMapping[str, Any]):
         entries: Mapping[str, Any] | None = None,
         machines: Iterable[type[Machine]] = (),
     ) -> None:
-        self._is_used = is_used  # whether the log has a command; without it no code is looked at
+        self._is_used = is_used  # whether the log has a command; None disables the checks
         self.machines: list[type[Machine]] = []
         self._entries = dict(entries or {})
         self._nodes: list[RaftNode] = []
@@ -110,7 +110,7 @@ class Program(MutableMapping[str, Any]):
             self.add(kind)
 
     def places(self) -> Places:
-        """Where another process finds all of it. Raises NotFound for what lies in this one."""
+        """Where another process can import everything from. Raises NotFound."""
         machines = [place_of(kind) for kind in self.machines]
         handlers = [
             (name, place_of(function), flags, least, most)
@@ -119,12 +119,12 @@ class Program(MutableMapping[str, Any]):
         return machines, handlers
 
     def _commands(self) -> Iterator[tuple[str, Any]]:
-        """The entries that are no callbacks."""
+        """The entries that are not callbacks."""
         return ((name, one) for name, one in self._entries.items() if name not in CALLBACKS)
 
     @classmethod
     def found(cls, machines: Any, handlers: Any) -> Program:
-        """The same program in another process; `load` imports a module by name and file."""
+        """Rebuild the program in another process, from the result of `places`."""
         program = cls()
         for module, file, name in machines:
             program.add(load(module, file, name))
@@ -133,19 +133,19 @@ class Program(MutableMapping[str, Any]):
         return program
 
     def install(self, node: RaftNode) -> None:
-        """Let a node have all of it, now and later."""
+        """Install the program on a node, including later additions."""
         node.machines.checks = True
         node.machines.add(*self.machines)
         node.worker.handler.update(self._entries)
         self._nodes.append(node)
 
     def dismiss(self, node: RaftNode) -> None:
-        """A node is gone; it may have had an earlier program."""
+        """Stop updating a node. Nodes of an earlier program are ignored."""
         if node in self._nodes:
             self._nodes.remove(node)
 
     def add(self, kind: type[Machine]) -> None:
-        """Let all nodes have this machine."""
+        """Add a machine to all nodes."""
         if kind not in self.machines:
             if self._is_used is not None and isinstance(kind, type) and issubclass(kind, Machine):
                 check_machine(kind)

@@ -1,4 +1,4 @@
-"""Runs a log from its beginning on a node that is new."""
+"""Replays a log from the start on a fresh node."""
 
 from __future__ import annotations
 
@@ -12,30 +12,30 @@ from pyraft_fast.testing.programs import Program
 from pyraft_fast.testing.replica import Replica
 from pyraft_fast.testing.timeline import Timeline
 
-NUMBER = 99  # of the node: no member has it
+NUMBER = 99  # a node id that no member has
 
 
 class NoCluster:
-    """Of `replica.Log`: only the log speaks to this node."""
+    """A `replica.Log` for a node that only applies entries."""
 
     def __init__(self) -> None:
         self.thread = threading.get_ident()
 
     def append(self, origin: int, start: int, batch: int, count: int, payload: bytes) -> None:
-        """Of Log."""
+        """Do nothing."""
 
     def ask_index(self, replica: Replica, context: int) -> None:
-        """Of Log."""
+        """Do nothing."""
 
     def submit(self, replica: Replica, call: Call) -> None:
-        """Of Log."""
+        """Do nothing."""
 
     def wait_for(self, future: Future, seconds: float | None) -> None:
-        """Of Log."""
+        """Do nothing."""
 
 
 def play(program: Program, entries: Entries, history: History, where: str) -> None:
-    """Let a history know what the log does there."""
+    """Replay the log and report each command's effect to the history."""
     fresh = Replica(NUMBER, program, NoCluster(), Timeline(), history, where)
     if entries.base.path:
         fresh.load(entries.base.path)

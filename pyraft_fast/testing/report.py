@@ -1,4 +1,4 @@
-"""What differed, for people: by command, with the part of the data that is another."""
+"""Formats the differences between nodes, by command."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ from pyraft_fast.replay.showing import (
 from pyraft_fast.testing.history import EVERYTHING, Difference, History
 
 SHOWN_MAX: Final = 8  # commands
-PARTS_MAX: Final = 4  # of one
+PARTS_MAX: Final = 4  # differences per command
 NOTHING: Final = (b"", None)
 ADVICE: Final = (
-    "A write may go by its arguments, the state, self.now and self.random alone (node.now() and "
-    "node.random in a handler table). What differs comes from something else: the clock, dice, the "
+    "A write may depend only on its arguments, the state, self.now and self.random (node.now() "
+    "and node.random in a handler table). Look for a use of the clock, random numbers, the "
     "environment, a variable of the program, or the order of a set."
 )
 
 
 class Differs(AssertionError):
-    """Nodes that ran the same log have other data, or would have given other answers."""
+    """Nodes that applied the same log have different data, or gave different replies."""
 
 
 def text_of(history: History, plain_bytes: PlainBytes) -> str:
-    """The report: what each command did first that it did not do everywhere."""
+    """The report, with the first difference for each command name."""
     first: dict[str, Difference] = {}
     for one in sorted(history.differences, key=lambda one: one.number):
         first.setdefault(one.before.name, one)
-    lines = ["not every node comes to the same data:"]
+    lines = ["the nodes ended up with different data:"]
     for one in [*first.values()][:SHOWN_MAX]:
         parts = [*_parts(one, plain_bytes)]
         more = f"; and {len(parts) - PARTS_MAX} more" if len(parts) > PARTS_MAX else ""
@@ -45,7 +45,7 @@ def text_of(history: History, plain_bytes: PlainBytes) -> str:
 
 
 def _parts(one: Difference, plain_bytes: PlainBytes) -> Iterator[str]:
-    """What one command did otherwise."""
+    """The differences in one command's effect."""
     before, after, where = one.before, one.after, one.where
     if before.name != after.name:
         yield f"was {after.name} {where}"
@@ -53,7 +53,7 @@ def _parts(one: Difference, plain_bytes: PlainBytes) -> Iterator[str]:
         yield from _key_parts(key, one, plain_bytes)
     if before.added != after.added and {*before.added} == {*after.added}:
         old, new = (", ".join(map(shown_key, added)) for added in (before.added, after.added))
-        yield f"added in another order {where}: {new} instead of {old}"
+        yield f"added in a different order {where}: {new} instead of {old}"
     if before.answer != after.answer:
         at, old, new = difference(before.answer, after.answer)
         yield f"answered{at and f' at {at}'} {new} {where} instead of {old}"
@@ -66,7 +66,7 @@ def _key_parts(key: Any, one: Difference, plain_bytes: PlainBytes) -> Iterator[s
     elif key not in after.held:
         yield f"did not touch {shown_key(key)} {where}"
     elif key not in before.held:
-        yield f"touched {shown_key(key)} {where} alone"
+        yield f"touched {shown_key(key)} only {where}"
     else:
         for what, old, new in keys_apart(key, before.held[key], after.held[key], plain_bytes):
-            yield f"left another {what} {where}: {new} instead of {old}"
+            yield f"left a different {what} {where}: {new} instead of {old}"

@@ -1,4 +1,4 @@
-"""What a test does with a cluster, as values that can be made up, run and printed as code."""
+"""Test steps as values that can be generated, run, and printed as code."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pyraft_fast.testing.cluster import Cluster
 
 
 class Command(NamedTuple):
-    """A call of a machine's command. Who finds nothing yet goes on waiting (`is_waiting`)."""
+    """A call of a machine's command. `is_waiting` marks one that blocked."""
 
     machine: type[Machine]
     name: str
@@ -22,7 +22,7 @@ class Command(NamedTuple):
     is_waiting: bool = False
 
     def run(self, cluster: Cluster) -> Any:
-        """Call it: returns or raises the answer, or returns an `Answer` that is yet to come."""
+        """Make the call. Returns its result, or an `Answer` if it is still blocked."""
         answer = getattr(cluster.later[self.machine], self.name)(*self.args)
         return answer.get() if answer.done() else answer
 
@@ -33,13 +33,13 @@ class Command(NamedTuple):
 
 
 class Event(NamedTuple):
-    """Something else that happens to a cluster: a method of it."""
+    """A cluster event, such as a restart, named by its `Cluster` method."""
 
     name: str
     args: tuple[Any, ...] = ()
 
     def run(self, cluster: Cluster) -> Any:
-        """Let it happen."""
+        """Call the method."""
         return getattr(cluster, self.name)(*self.args)
 
     def __repr__(self) -> str:
@@ -50,7 +50,7 @@ Step = Command | Event
 
 
 def code_of(value: Any) -> str:
-    """A value as a program writes it."""
+    """A value as Python source."""
     kind = type(value)
     if isinstance(value, Enum):
         return f"{kind.__name__}.{value.name}"
@@ -70,12 +70,12 @@ def code_of(value: Any) -> str:
 
 
 def fields_of(kind: type) -> list[str]:
-    """What a dataclass or struct is made of."""
+    """The constructor fields of a dataclass or struct."""
     if dataclasses.is_dataclass(kind):
         return [one.name for one in dataclasses.fields(kind) if one.init]
     return [one.name for one in msgspec.structs.fields(kind)]
 
 
 def test_of(steps: Iterable[Step]) -> str:
-    """Steps as a test that does them again."""
+    """The source of a test that repeats these steps."""
     return "\n".join(["def test_again(cluster):", *(f"    {step!r}" for step in steps)])

@@ -1,4 +1,4 @@
-"""An event loop in which nothing happens by itself: time passes when somebody says so."""
+"""An event loop that runs only on request, with a simulated clock."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Function = Callable[..., object]
 
 
 class Handle:
-    """A callback that is to come."""
+    """A scheduled callback."""
 
     __slots__ = ("args", "function", "is_cancelled")
 
@@ -22,12 +22,12 @@ class Handle:
         self.is_cancelled = False
 
     def cancel(self) -> None:
-        """Let it never come."""
+        """Prevent the call."""
         self.is_cancelled = True
 
 
 class Timeline:
-    """What the parts of a node use of their event loop. What a callback raises comes out."""
+    """The subset of an event loop that a node needs. Exceptions in callbacks propagate."""
 
     def __init__(self) -> None:
         self.seconds = 0.0  # since the beginning
@@ -35,7 +35,7 @@ class Timeline:
         self._timers: list[tuple[float, int, Handle]] = []
         self._count = itertools.count()
 
-    # Of asyncio.AbstractEventLoop
+    # As in asyncio.AbstractEventLoop
 
     def time(self) -> float:
         """The clock of the timers."""
@@ -50,26 +50,26 @@ class Timeline:
     call_soon_threadsafe = call_soon
 
     def call_later(self, delay: float, function: Function, *args: Any) -> Handle:
-        """Call a function in so many seconds."""
+        """Call a function after `delay` seconds."""
         return self.call_at(self.seconds + delay, function, *args)
 
     def call_at(self, when: float, function: Function, *args: Any) -> Handle:
-        """Call a function at a time."""
+        """Call a function at the given time."""
         handle = Handle(function, args)
         heapq.heappush(self._timers, (when, next(self._count), handle))
         return handle
 
-    # By hand
+    # Driving the loop
 
     @property
     def next_timer(self) -> float | None:
-        """When something is to happen, or None."""
+        """When the next timer is due, or None."""
         while self._timers and self._timers[0][2].is_cancelled:
             heapq.heappop(self._timers)
         return self._timers[0][0] if self._timers else None
 
     def run(self) -> None:
-        """Do all that is to be done now, and what follows from it."""
+        """Run all callbacks that are due, including those that they schedule."""
         while True:
             while (at := self.next_timer) is not None and at <= self.seconds:
                 self._ready.append(heapq.heappop(self._timers)[2])

@@ -1,7 +1,7 @@
-"""The process that runs the logs of tests once more; see `elsewhere`.
+"""The process that replays the logs of tests; see `elsewhere`.
 
-It was started with another hash seed. Its clock is ahead, and once the program is imported its
-environment says something else.
+It has a different hash seed, and its clock is ahead. Once the program is imported, all environment
+variables have different values too.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from pyraft_fast._entry import packb, unpackb
 END: Final = b""
 FAILED: Final = b"failed"
 BLOCK_BYTES: Final = 1 << 20
-AHEAD_SECONDS: Final = 400 * 24 * 3600 + 12_345  # of its clock
-VALUES: Final = ("17", "18")  # of variables: a text, and a number to who reads one
+AHEAD_SECONDS: Final = 400 * 24 * 3600 + 12_345  # how far the clock is shifted
+VALUES: Final = ("17", "18")  # for environment variables; valid as text and as numbers
 
 
 class OtherEnvironment(type(os.environ)):  # type: ignore[misc]
-    """Has every variable, with another value than the environment that was there."""
+    """An environment in which every variable is set, and differs from its real value."""
 
     def __getitem__(self, name: str) -> str:
         try:
@@ -38,7 +38,7 @@ class OtherEnvironment(type(os.environ)):  # type: ignore[misc]
 
 
 def blocks(parts: Iterable[bytes]) -> Iterator[bytes]:
-    """Parts of a message in blocks, with an empty one behind them: each wakes the other process."""
+    """Group a message's parts into blocks, to wake the receiver less often. END comes last."""
     block: list[bytes] = []
     size = 0
     for part in parts:
@@ -52,12 +52,12 @@ def blocks(parts: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def parts_of(received: Iterable[bytes]) -> Iterator[bytes]:
-    """The parts again."""
+    """Undo `blocks`."""
     return (part for block in received for part in unpackb(block))
 
 
 def shift_clock() -> None:
-    """Let Python's clocks show another time. It comes before whoever imports them by name."""
+    """Shift the wall clock. This must run before any `from time import time`."""
     now, now_ns = time.time, time.time_ns
     time.time = lambda: now() + AHEAD_SECONDS
     time.time_ns = lambda: now_ns() + AHEAD_SECONDS * 10**9
@@ -88,7 +88,7 @@ def run(request: Any, records: list[bytes]) -> Iterator[bytes]:
 
 
 def main() -> None:
-    """Run logs until nobody sends one any more."""
+    """Replay logs until the parent closes the pipe."""
     line = Connection(int(sys.argv[1]), writable=False)
     answers = Connection(int(sys.argv[2]), readable=False)
     shift_clock()

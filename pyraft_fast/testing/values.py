@@ -1,6 +1,6 @@
-"""Values of annotated types for commands that hypothesis makes up.
+"""Strategies that generate command arguments from annotations.
 
-They are few and plain, so that commands meet: an order that one adds is one that the next ships.
+There are few distinct values, so that commands interact: one adds the order that the next ships.
 """
 
 from __future__ import annotations
@@ -28,16 +28,16 @@ import msgspec
 from hypothesis import strategies as st
 
 Strategy: TypeAlias = "st.SearchStrategy[Any]"
-Own: TypeAlias = Mapping[Any, Strategy]  # of the test: by type, or by the name of a parameter
+Own: TypeAlias = Mapping[Any, Strategy]  # the test's overrides, by type or parameter name
 DAY: Final = dt.datetime(2026, 1, 1, tzinfo=dt.timezone.utc)
-SIZE_MAX: Final = 3  # of lists and the like
+SIZE_MAX: Final = 3  # elements per container
 
 
 def _of(*some: Any) -> Strategy:
     return st.sampled_from(some)
 
 
-# The first ones are what a failure shrinks to. What stands there several times comes more often.
+# Failures shrink towards the first values. Repeated values are drawn more often.
 PLAIN: Final[dict[Any, Strategy]] = {
     str: _of(*"aaaaaabbbc", "", "\N{SNOWMAN} d"),
     int: _of(0, 1, 2, 3, 10, -1, 1000, 2**40),
@@ -87,7 +87,7 @@ def values_of(kind: Any, own: Own = PLAIN) -> Strategy:
 
 
 def _built(kind: Any, own: Own) -> Strategy:
-    """Instances of a dataclass or struct; fields with a default have another value now and then."""
+    """Instances of a dataclass or struct. Fields with a default are sometimes overridden."""
     hints = get_type_hints(kind, include_extras=True)
     if dataclasses.is_dataclass(kind):
         missing = dataclasses.MISSING
@@ -106,7 +106,7 @@ def _built(kind: Any, own: Own) -> Strategy:
 
 
 def _limited(kind: Any, plain: Any, own: Own) -> Strategy:
-    """Values that keep what `msgspec.Meta` says."""
+    """Values that satisfy the constraints in `msgspec.Meta`."""
     said = [one for one in get_args(kind)[1:] if isinstance(one, msgspec.Meta)]
     found = values_of(plain, own)
     if plain is int and said:

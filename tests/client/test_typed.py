@@ -86,5 +86,5 @@ def test_values_come_back_as_they_were(files: Any) -> None:
 def test_none_is_sent_where_it_can_be_told_from_a_text(files: Any) -> None:
     assert files.few(None) == [None, None, False] == files.few(None, None)
     assert files.few(1, "null", True) == [1, "null", True]
-    with pytest.raises(CommandError, match="None cannot be sent where a text may stand"):
+    with pytest.raises(CommandError, match="None cannot be sent in place of a string"):
         files.few(1, is_new=True)

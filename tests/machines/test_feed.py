@@ -165,7 +165,7 @@ def test_a_position_goes_on_where_it_stopped(world: World) -> None:
     elsewhere = everything[-1].position._replace(cluster=1)
     assert next(world.changes(elsewhere)).field is None
     for wrong in ("", "1-2", "x-1-1", (1, 2), 7):
-        with pytest.raises(ConfigError, match="no position"):
+        with pytest.raises(ConfigError, match="not a position"):
             read_position(wrong)  # type: ignore[arg-type]
 
 

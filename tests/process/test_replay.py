@@ -118,7 +118,7 @@ def test_the_same_program_comes_to_the_same_data(shop: Shop) -> None:
         done = shop.replay("--program", shop.program())
     assert (done.returncode, done.stderr) == (0, "")
     assert done.stdout.startswith("Nothing differs: entries 1 to ")
-    assert "entries behind" in done.stdout
+    assert "entries after" in done.stdout
     assert contents(shop.folder) == before
 
 
@@ -133,8 +133,8 @@ def test_changed_data_are_named_with_the_command_that_wrote_them(shop: Shop) -> 
     done = shop.replay("--program", shop.program("RATE = 100", "RATE = 120"))
     assert done.returncode == 1, done.stderr
     # The orders hold prices, too, so what others made of them shows.
-    assert done.stdout.startswith("51 keys would have another value")
-    assert "Other code than the log was written with: price." in done.stdout
+    assert done.stdout.startswith("51 keys would have a different value")
+    assert "Code that changed since the log was written: price." in done.stdout
     assert "price wrote 50 of the keys last" in done.stdout
     assert "price tea0 100\n    key tea0: '100' -> '120'\n" in done.stdout
     assert "ship wrote 1 of the keys last" in done.stdout
@@ -238,8 +238,8 @@ def test_wrong_flags(shop: Shop, capsys: pytest.CaptureFixture[str]) -> None:
     folder = str(shop.folder)
     for words, said in (
         ([folder], "--program"),
-        ([folder, "--program", "nowhere.py"], "is no program"),
-        ([folder, "--program", shop.program(), "-i", "7"], "no log of node 7, but of 1"),
+        ([folder, "--program", "nowhere.py"], "is not a program"),
+        ([folder, "--program", shop.program(), "-i", "7"], "no log of node 7, only of 1"),
         ([folder + "x", "--program", shop.program()], "is no file"),
     ):
         with pytest.raises(SystemExit) as ended:

@@ -94,7 +94,7 @@ def test_the_same_machines_come_to_the_same_state(orders: Orders) -> None:
 def test_changed_state_is_shown_by_its_fields(orders: Orders) -> None:
     done = orders.replay("--program", orders.program("PRICE = 2", "PRICE = 3"))
     assert done.returncode == 1, done.stderr
-    assert "Other code than the log was written with: orders.add" in done.stdout
+    assert "Code that changed since the log was written: orders.add" in done.stdout
     assert "orders.add wrote 18 of the keys last" in done.stdout  # nothing costs nothing
     assert "orders.add o1 pen 1\n    orders.orders['o1']['price']: 2 -> 3\n" in done.stdout
     assert "orders.ship o3\n    orders.orders['o3']['price']: 6 -> 9\n" in done.stdout

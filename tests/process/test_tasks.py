@@ -109,7 +109,7 @@ def test_what_cannot_be_a_task_is_refused(tmp_path: Path) -> None:
     async def three(node: RaftNode, token: int, more: str) -> None: ...
 
     for wrong in (one, two, three, "ship", None):
-        with pytest.raises(ConfigError, match="cannot be a task of the leader"):
+        with pytest.raises(ConfigError, match="cannot be a leader task"):
             make(tmp_path, wrong)  # type: ignore[arg-type]
     make(tmp_path, partial(three, more="words"), lambda node, token, ending: None)
 

@@ -133,5 +133,5 @@ def test_who_has_no_hypothesis_is_told_what_to_install() -> None:
     code = "import sys; sys.modules['hypothesis'] = None\nfrom pyraft_fast.testing import fuzz"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60)
     assert done.returncode == 1
-    assert "ImportError: fuzz makes commands up with hypothesis" in done.stderr
+    assert "ImportError: fuzz generates commands with hypothesis" in done.stderr
     assert "pip install hypothesis" in done.stderr

@@ -30,29 +30,29 @@ def run(pytester: pytest.Pytester, line: str) -> pytest.RunResult:
 @pytest.mark.parametrize(
     ("line", "said"),
     [
-        ("mine.clock()", "mistakes.clock left another mistakes.numbers['clock'] on node 2: "),
-        ("mine.dice()", "mistakes.dice left another mistakes.numbers['dice'] on node 2: "),
+        ("mine.clock()", "mistakes.clock left a different mistakes.numbers['clock'] on node 2: "),
+        ("mine.dice()", "mistakes.dice left a different mistakes.numbers['dice'] on node 2: "),
         (
             "mine.environment()",
-            "left another mistakes.texts['by'] in another process: '17' instead of 'nobody'",
+            "left a different mistakes.texts['by'] in another process: '17' instead of 'nobody'",
         ),
         ("mine.counter()", "mistakes.counter answered 2 on node 2 instead of 1"),
         (
             "mine.order(list('abcdefgh'))",
-            "mistakes.order left another mistakes.lists['all'] in another process: ['",
+            "mistakes.order left a different mistakes.lists['all'] in another process: ['",
         ),
         (
             "mine.keys(list('abcdefgh'))",
-            "mistakes.keys added in another order in another process: mistakes.texts['",
+            "mistakes.keys added in a different order in another process: mistakes.texts['",
         ),
         (
             "mistakes.LIMIT = 20; mine.limit()",
-            "left another mistakes.numbers['limit'] in another process: 10.0 instead of 20.0",
+            "left a different mistakes.numbers['limit'] in another process: 10.0 instead of 20.0",
         ),
         ("mine.put('a'); mine.spoil()", "spoil changes mistakes.lists['all'] in place"),
         (
             "cluster.handlers['clock'] = [mistakes.do_clock, 'we', 0, 0]; cluster.command('clock')",
-            "clock left another key at on node 2: ",
+            "clock left a different key at on node 2: ",
         ),
         (
             "cluster.handlers.update(put=[mistakes.do_put, 'we', 1, 0],"

@@ -80,5 +80,5 @@ def test_wrong_uses_are_refused(cluster: Cluster) -> None:
         cluster.pass_time(-1)
     with pytest.raises(ValueError, match="there is no node 9"), cluster.cut(9):
         pass
-    with pytest.raises(RaftException, match="has nobody to run a command"):
+    with pytest.raises(RaftException, match="needs at least one node"):
         Cluster(nodes=0)

@@ -1,16 +1,16 @@
-"""Whether a write does the same on every node, as far as its code can tell.
+"""A static check that a write is deterministic.
 
-`check_pure` reads the syntax tree of a write, and of what it uses of its program, as deep as that
-goes. It refuses what differs between nodes, or between a run and its repetition after a restart:
+`check_pure` reads the syntax tree of a write and of all program code that it uses. It refuses
+anything that can differ between nodes, or between a run and its replay after a restart:
 
-- what `rules.py` names, such as clocks, dice, files and the network. Libraries are not looked into.
-- variables of the program that something changes, or that were not computed of the same everywhere.
-- the order of sets, where it decides.
+- Clocks, random numbers, files, the network and the like (`rules.py`). Libraries are not read.
+- Program variables that change, or that were computed from any of the above.
+- Results that depend on the order of a set (`order.py`).
 
-`check.py` goes from one definition to the next, and `reading.py` reads each. For that `sources.py`
-finds its syntax tree, `lookup.py` what a name stands for, and `values.py` says what is known of a
-value. `excuses.py` has the exceptions. What none of them can tell passes: the guard (`guard.py`)
-watches for that while a write runs.
+`check.py` walks from definition to definition, and `reading.py` reads each one. `sources.py` finds
+syntax trees, `lookup.py` resolves names, and `values.py` infers types. `excuses.py` holds the
+`pure` decorator, and `handlers.py` applies the check to handler tables. Code that the check cannot
+follow passes; `machines/guard.py` can watch it at run time.
 """
 
 from __future__ import annotations

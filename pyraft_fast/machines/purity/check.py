@@ -1,4 +1,4 @@
-"""Follows a write through its program, and tells what it may not do."""
+"""Follows a write through its program and reports what is not deterministic."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def examine(function: Callable[..., Any], owner: type | None = None) -> list[Fin
 
 
 def _module_of(code: Any) -> str:
-    """Where something is written that a write uses; empty for what is not written in Python."""
+    """The module that defines this code, or "" if it is not written in Python."""
     if isinstance(code, tuple):
         return str(code[0])
     if isinstance(code, type):
@@ -80,7 +80,7 @@ def _module_of(code: Any) -> str:
 
 
 def _inside(use: Use) -> Iterator[Use]:
-    """The functions behind a bound method, and those that decorators have wrapped."""
+    """The functions wrapped by a bound method or a decorator."""
     code = use.code
     inner: list[Any] = []
     if isinstance(code, MethodType):
@@ -93,7 +93,7 @@ def _inside(use: Use) -> Iterator[Use]:
 
 
 def _owner_of(function: Any) -> type | None:
-    """The class whose method a function is, where its name leads there."""
+    """The class of a method, found through its qualified name."""
     found: Any = sys.modules.get(str(getattr(function, "__module__", None)))
     for name in str(getattr(function, "__qualname__", "")).split(".")[:-1]:
         found = getattr(found, name, None)

@@ -1,4 +1,4 @@
-"""Functions of which a program says that writes may use them, whatever they do."""
+"""The `pure` decorator, which exempts a function from the determinism checks."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from pyraft_fast.errors import ConfigError
 
 FunctionT = TypeVar("FunctionT", bound=Callable[..., Any])
 
-# By id: code of two functions may be equal where the functions are not.
+# Keyed by id, because the code objects of different functions can compare equal.
 _excused: Final[WeakValueDictionary[int, CodeType]] = WeakValueDictionary()
 
 
 def pure(*, reason: str) -> Callable[[FunctionT], FunctionT]:
-    """Say that a function may be used in writes whatever it does, and why.
+    """Allow a function in writes whatever it does, and record why.
 
-    Neither its code nor what it calls is looked at, before a write runs or while it does.
+    Neither the function nor anything it calls is checked, at the start or at run time.
     """
     if not isinstance(reason, str) or not reason.strip():
         raise ConfigError('pure() needs a reason: @pure(reason="only logs how long it took")')

@@ -1,6 +1,6 @@
-"""What a name of the program stands for, and whether a write may use that.
+"""Resolves the names in a program and decides whether a write may use them.
 
-`Lookup` finds the objects themselves: the program is imported when its writes are read.
+The program is already imported when its writes are checked, so names resolve to real objects.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ from pyraft_fast.machines.purity.values import (
     known,
 )
 
-IMPORTS_MAX: Final = 20  # through which a name is followed to its module
-TEXT_CHARACTERS_MAX: Final = 50  # of an expression that is shown
+IMPORTS_MAX: Final = 20  # re-exports followed to find a name's module
+TEXT_CHARACTERS_MAX: Final = 50  # of an expression quoted in a message
 CONSTANTS: Final = (int, float, complex, str, bytes, tuple, type(None), enum.Enum)
 
 
@@ -41,24 +41,24 @@ class Finding(NamedTuple):
 
 
 class Use(NamedTuple):
-    """Code of the program that a write uses: a function, a class, or (module, name) of a variable.
+    """Program code that a write uses: a function, a class, or a variable as (module, name).
 
-    `given` is what is known of a function's arguments beyond its annotations.
+    `given` holds what we know about a function's arguments beyond their annotations.
     """
 
     code: Any
     given: dict[str, Value]
-    trail: tuple[str, ...]  # that led there
+    trail: tuple[str, ...]  # the calls that led here
 
     @property
     def key(self) -> Any:
-        """The same for what need not be read twice."""
+        """Equal for uses that need to be read only once."""
         given = [(name, str(one.kind), one.is_known) for name, one in self.given.items()]
         return self.code, tuple(given)
 
 
 class Lookup:
-    """Names in one module. `home` is the program's package, `found` has the mistakes by place."""
+    """The names in one module. `home` is the program's package; `found` collects the findings."""
 
     def __init__(
         self, module: str, home: str, trail: tuple[str, ...], found: dict[Any, Finding]
@@ -71,9 +71,9 @@ class Lookup:
         self.known = vars(sys.modules[module])
         depth = module.count(".") + 1 + ("__path__" in self.known)
         self.file = "/".join(str(self.known.get("__file__")).split("/")[-depth:])
-        self.cells: dict[str, Any] = {}  # of the functions around the one that is read
-        self.own: frozenset[str] | None = None  # its own names; None outside of a function
-        self.names: dict[str, Value] = {}  # what is known of them by now
+        self.cells: dict[str, Any] = {}  # closure variables of the current function
+        self.own: frozenset[str] | None = None  # its local names; None outside a function
+        self.names: dict[str, Value] = {}  # what we know about them so far
         self.changed: ast.AST | None = None  # an expression whose object is about to be changed
 
     def is_own(self, module: Any) -> bool:
@@ -83,7 +83,7 @@ class Lookup:
     def say(
         self, verb: str, what: ast.AST, rule: Rule, more: str = "", is_certain: bool = True
     ) -> None:
-        """Note a mistake; of those that begin at one place, the first."""
+        """Record a finding, unless there already is one at the same position."""
         line, column = getattr(what, "lineno", 0), getattr(what, "col_offset", 0)
         through = f", through {', '.join(self.trail)}" if self.trail else ""
         place = f"{self.file}:{line}{through}"
@@ -91,7 +91,7 @@ class Lookup:
         self.found.setdefault((self.file, line, column, is_certain), Finding(said, is_certain))
 
     def name(self, node: ast.Name, call: ast.Call | None = None) -> Value:
-        """Read a name; `call` is the call of what it stands for, if it is called."""
+        """Resolve a name. `call` is the call expression, if the name is being called."""
         name = node.id
         if name in self.names:
             return self.use(node, self.names[name], call)
@@ -110,7 +110,7 @@ class Lookup:
         if isinstance(held, ModuleType):
             try:
                 found = getattr(held, name)
-            except Exception:  # it is not imported yet, or makes its names when they are asked for
+            except Exception:  # a submodule that is not imported yet, or a lazy attribute
                 found = ModuleType(f"{held.__name__}.{name}")
             return self.of_module(node, found, held.__name__, name, call)
         is_class = isinstance(held, type)
@@ -140,7 +140,7 @@ class Lookup:
     def of_module(
         self, node: ast.expr, found: Any, module: str, name: str, call: ast.Call | None
     ) -> Value:
-        """Read what a module has. A variable of the program must be the same everywhere, always."""
+        """Read a module attribute. Program variables must be constant and equal on all nodes."""
         value = self.use(node, known(found), call)
         for _ in range(IMPORTS_MAX):
             is_settled = not value.is_known  # already reported, or the node itself
@@ -158,7 +158,7 @@ class Lookup:
         return value
 
     def use(self, node: ast.expr, value: Value, call: ast.Call | None) -> Value:
-        """Refuse an object that a rule names, and follow code of the program."""
+        """Report an object that a rule forbids, and queue program code for reading."""
         held = value.held
         rule = self.rule_for(held, call) if value.is_known else None
         if rule is not None:
@@ -173,14 +173,14 @@ class Lookup:
         return value
 
     def follow(self, node: ast.expr, function: Value, given: dict[str, Value]) -> None:
-        """Let a function be read."""
+        """Queue a function for reading."""
         if function.owner is not None:
             given = {"self": function.owner, "cls": function.owner, **given}
         self.uses.append(Use(function.held, given, (*self.trail, ast.unparse(node))))
 
     def rule_for(self, held: Any, call: ast.Call | None) -> Rule | None:
-        """The rule against a use of an object."""
-        if isinstance(held, ModuleType):  # one that is not there may be a function
+        """The rule that forbids this use of an object, if any."""
+        if isinstance(held, ModuleType):  # a placeholder for a missing import may be a function
             is_fine = call is None or held.__name__ in sys.modules
         elif isinstance(held, type):
             is_fine = call is None or issubclass(held, BaseException)
@@ -198,7 +198,7 @@ class Lookup:
 
 
 def _attributes_of(held: Any) -> Any:
-    """What an instance holds; nothing where it has no such dict, or one that runs code."""
+    """An instance's attributes, or an empty dict if they cannot be read."""
     try:
         return vars(held)
     except Exception:
@@ -206,6 +206,6 @@ def _attributes_of(held: Any) -> Any:
 
 
 def text_of(node: ast.AST) -> str:
-    """An expression as it is written, or how it begins."""
+    """The source of an expression, shortened if it is long."""
     text = ast.unparse(node)
     return text if len(text) <= TEXT_CHARACTERS_MAX else f"{text[: TEXT_CHARACTERS_MAX - 3]}..."

@@ -1,8 +1,8 @@
-"""Reads one definition of a program from top to bottom, with what is known of its names.
+"""Reads one definition from top to bottom, tracking what is known about its names.
 
-It finds three kinds of mistakes: uses of what a rule names, changes of what lies outside of the
-machine's state, and places where the order of a set decides. Code of the program that is used on
-the way is noted in `Reader.uses`, to be read next.
+It finds three kinds of mistake: using something that a rule forbids, changing something outside the
+machine's state, and depending on the order of a set. Any program code that the definition uses is
+collected in `Reader.uses`, to be read next.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ LOGGING: Final = {
     "debug", "info", "warning", "error", "exception", "critical", "log_debug", "log_info",
     "log_warn", "log_error",
 }  # fmt: skip
-# Python calls these without their names being there.
+# Methods that Python calls implicitly.
 CALLED: Final = {"__init__", "__post_init__", "__call__", "__enter__", "__exit__"}
 
 
@@ -99,7 +99,7 @@ class Reader(Lookup):
             self.read_function(use.code, use.given)
 
     def read_class(self, kind: type, given: dict[str, Value]) -> None:
-        """What runs when a class is called: defaults of fields, and methods that Python calls."""
+        """Read what runs when a class is used: field defaults and implicitly called methods."""
         tree = source_of(self.module).classes.get(kind.__qualname__)
         for node in () if tree is None else tree.body:
             if isinstance(node, ast.AnnAssign) and node.value is not None:
@@ -108,7 +108,7 @@ class Reader(Lookup):
                 self.uses.append(Use(vars(kind).get(node.name), given, self.trail))
 
     def read_function(self, function: FunctionType, given: dict[str, Value]) -> None:
-        """Its defaults and its code."""
+        """Read a function's defaults and body."""
         tree = tree_of(function)
         if tree is None:
             return
@@ -128,12 +128,12 @@ class Reader(Lookup):
         self.body(tree)
 
     def body(self, tree: Function) -> None:
-        """The code of a function."""
+        """Read a function's statements."""
         for node in tree.body if isinstance(tree.body, list) else [tree.body]:
             self.statement(node)
 
     def inner(self, tree: Function) -> None:
-        """A function that is defined in this one."""
+        """Read a nested function or lambda."""
         for node in [*getattr(tree, "decorator_list", ()), *tree.args.defaults]:
             self.value(node)
         kept = self.names
@@ -209,7 +209,7 @@ class Reader(Lookup):
                 self.check_stored(node.value, value, self.value(target))
 
     def take_in(self, node: ast.Import | ast.ImportFrom) -> None:
-        """What a function imports itself. A module that is not there yet is known by its name."""
+        """Bind a function's local imports. Modules that are not loaded yet get a placeholder."""
         for one in node.names:
             if isinstance(node, ast.Import):
                 path = one.name if one.asname else one.name.partition(".")[0]
@@ -222,7 +222,7 @@ class Reader(Lookup):
             self.names[name] = known(ModuleType(path) if found is None else found)
 
     def store(self, target: ast.AST, value: Value) -> None:
-        """Note what a target is from here on, and refuse what lies outside of the write."""
+        """Bind an assignment target, and report it if it outlives the write."""
         match target:
             case ast.Name() if self.own is not None and target.id not in self.own:
                 self.say("sets the variable", target, OUTSIDE)
@@ -245,9 +245,10 @@ class Reader(Lookup):
     # Expressions
 
     def value(self, node: ast.AST, free: bool = False) -> Value:
-        """Read an expression, and say what is known of its value.
+        """Read an expression and return what is known about its value.
 
-        With `free` the order of what it yields does not matter.
+        With `free`, iterating over a set is not reported: the caller either ignores the order or
+        checks the result's `order_from` itself.
         """
         match node:
             case ast.Constant():
@@ -283,7 +284,7 @@ class Reader(Lookup):
                 return self.composed(node, free)
 
     def composed(self, node: ast.AST, free: bool) -> Value:
-        """The value of an expression that puts others together."""
+        """Read a container literal or an operator."""
         match node:
             case ast.Set() | ast.List() | ast.Tuple():
                 items = [self.value(one, free or isinstance(node, ast.Set)) for one in node.elts]
@@ -328,7 +329,7 @@ class Reader(Lookup):
     def comprehension(
         self, node: ast.ListComp | ast.GeneratorExp | ast.SetComp | ast.DictComp, free: bool
     ) -> Value:
-        """Read a comprehension, whose names are its own."""
+        """Read a comprehension in its own scope."""
         kept = self.names
         self.names = dict(kept)
         kind = {ast.SetComp: set, ast.DictComp: dict}.get(type(node), list)
@@ -436,7 +437,7 @@ class Reader(Lookup):
     def hand_over(
         self, node: ast.Call, target: Value, values: list[Value], named: dict[Any, Value]
     ) -> None:
-        """Read a function again that gets sets, or objects from outside, unannounced."""
+        """Reread a function that is passed sets or shared objects it does not declare."""
         code, hints = target.held.__code__, hints_of(target.held)
         names = code.co_varnames[target.owner is not None : code.co_argcount]
         given = {
@@ -448,7 +449,7 @@ class Reader(Lookup):
             self.follow(node.func, target, given)
 
     def result(self, node: ast.Call, function: Any, values: list[Value]) -> Value:
-        """What a function returns."""
+        """Infer what a call returns."""
         first = values[0] if values else UNKNOWN
         if function is type and len(values) == 1:
             return known(first.origin)
@@ -497,7 +498,7 @@ def _ordered_like(value: Value, sources: list[Value]) -> Value:
 
 
 def cells_of(function: FunctionType) -> dict[str, Any]:
-    """The names that a function has from those around it, with their values."""
+    """A function's closure variables and their values."""
     found = {}
     for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
         try:
@@ -508,7 +509,7 @@ def cells_of(function: FunctionType) -> dict[str, Any]:
 
 
 def _returns_set(function: FunctionType) -> bool:
-    """Whether a function returns what is written as a set."""
+    """Whether a function without a return annotation visibly returns a set."""
     nodes = ast.walk(tree_of(function) or ast.Pass())
     returned = [node.value for node in nodes if isinstance(node, ast.Return)]
     return any(

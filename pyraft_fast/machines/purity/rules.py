@@ -1,4 +1,4 @@
-"""What a write may not use of Python and well-known libraries, and what to write instead."""
+"""The parts of Python and well-known libraries that a write may not use, with the remedies."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ class Rule(NamedTuple):
 
     why: str
     instead: str
-    fine_from: int = 0  # with so many arguments a call is the same everywhere; 0: never
+    fine_from: int = 0  # a call with at least this many arguments is fine; 0 means never
 
 
 SYSTEM: Final = Rule(
@@ -37,8 +37,8 @@ ROUNDING: Final = Rule(
     "sort it first, or use math.fsum",
 )
 
-# `time.*` is all that lies in `time`, and `time.gmtime:1` is fine with one argument. The longest
-# name that fits counts. A class stands for making an instance, and for one that a module has.
+# `time.*` covers everything in `time`, and `time.gmtime:1` is fine with one argument. The longest
+# match wins. A class name covers both creating an instance and using a module-level one.
 _TABLE: Final[tuple[tuple[Rule | None, str], ...]] = (
     (None, """
         time.strptime time.struct_time random.Random.* numpy.random._generator.Generator.*
@@ -107,7 +107,7 @@ RULES: Final[dict[str, Rule | None]] = {
     for rule, names in _TABLE
     for name in names.split()
 }
-# Where Python keeps what other modules show.
+# Python's internal modules, and the public names for them.
 HOMES: Final = {
     "posix": "os", "posixpath": "os.path", "genericpath": "os.path", "_io": "io", "_pyio": "io",
     "_thread": "threading", "_socket": "socket", "_random": "random", "_asyncio": "asyncio",
@@ -122,7 +122,7 @@ FUNCTIONS: Final = (
 
 
 def rule_of(name: str) -> Rule | None:
-    """The rule for a dotted name; None where it is fine."""
+    """The rule for a dotted name, or None if the name is allowed."""
     if name in RULES:
         return RULES[name]
     while name:
@@ -133,7 +133,7 @@ def rule_of(name: str) -> Rule | None:
 
 
 def name_of(value: Any) -> str:
-    """The dotted name by which the table knows a function or class, or the class of an instance."""
+    """The name under which the table lists a function, a class, or an instance's class."""
     for name in ("argv", "stdin", "stdout", "stderr"):
         if value is getattr(sys, name):
             return f"sys.{name}"
@@ -145,7 +145,7 @@ def name_of(value: Any) -> str:
     if not isinstance(value, (type, *FUNCTIONS)):
         value = type(value)
     home = getattr(value, "__module__", None)
-    if not isinstance(home, str):  # of a method that is written in C
+    if not isinstance(home, str):  # a method written in C
         home = getattr(value, "__objclass__", owner if isinstance(owner, type) else type(owner))
         home = home.__module__
     return f"{HOMES.get(home, home)}.{value.__qualname__}"

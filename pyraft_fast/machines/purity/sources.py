@@ -1,4 +1,4 @@
-"""What the source of a program's module says: its definitions, and which variables change."""
+"""Finds the definitions in a module's source, and the variables that its functions change."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pyraft_fast.worker.fingerprint import first_line, is_program, module_tree, 
 
 Function: TypeAlias = "ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda"
 
-BODIES: Final = ("body", "orelse", "finalbody", "handlers", "cases")  # where statements stand
+BODIES: Final = ("body", "orelse", "finalbody", "handlers", "cases")  # AST fields with statements
 CHANGING_METHODS: Final = {
     "append", "extend", "insert", "pop", "remove", "clear", "add", "discard", "update",
     "setdefault", "popitem", "sort", "reverse", "appendleft", "popleft",
@@ -22,17 +22,17 @@ CHANGING_METHODS: Final = {
 
 
 class Source(NamedTuple):
-    """Of one module."""
+    """The definitions of one module."""
 
     functions: dict[tuple[int, str], Function]  # by line and name
     classes: dict[str, ast.ClassDef]  # by full name
-    values: dict[str, ast.expr]  # of its variables
-    imports: dict[str, tuple[str, str]]  # its names for what others define: module and name there
+    values: dict[str, ast.expr]  # the initial values of its variables
+    imports: dict[str, tuple[str, str]]  # local name -> (module, original name)
 
 
 @lru_cache(maxsize=256)
 def source_of(module: str) -> Source:
-    """What is written in a module that is there."""
+    """Index the source of an imported module."""
     source = Source({}, {}, {}, {})
     tree = module_tree(module)
     if tree is None:
@@ -59,7 +59,7 @@ def is_own(module: str, home: str) -> bool:
 
 
 def home_of(node: ast.ImportFrom, names: dict[str, Any]) -> str:
-    """The module from which an import takes its names, in a module with these names."""
+    """The absolute module name in a `from` import. `names` are the importer's globals."""
     return resolve_name("." * node.level + (node.module or ""), str(names.get("__package__") or ""))
 
 
@@ -90,16 +90,16 @@ def tree_of(function: FunctionType) -> Function | None:
 
 
 def names_in(code: CodeType) -> frozenset[str]:
-    """The names that belong to a function and to those inside it."""
+    """The local names of a function and of the functions nested in it."""
     inner = [names_in(one) for one in code.co_consts if isinstance(one, CodeType)]
     return frozenset((*code.co_varnames, *code.co_cellvars)).union(*inner)
 
 
 @lru_cache(maxsize=256)
 def changes_in(module: str) -> dict[str, int]:
-    """The variables of a module that its functions change, with the line.
+    """The variables that a module's functions change, each with a line number.
 
-    Those marked with `pure` do not count, such as one that fills a table of functions at import.
+    Functions marked `pure` do not count: for example, a decorator that fills a table on import.
     """
     found: dict[str, int] = {}
     waiting: list[ast.AST] = [module_tree(module) or ast.Pass()]
@@ -115,7 +115,7 @@ def changes_in(module: str) -> dict[str, int]:
 
 
 def _changes(function: ast.AST) -> Iterator[tuple[str, int]]:
-    """The variables of its module that a function changes, as far as it names them."""
+    """The module variables that a function changes by name."""
     own: set[str] = set()
     shared: set[str] = set()
     changed: list[ast.Name] = []
@@ -142,7 +142,7 @@ def _changes(function: ast.AST) -> Iterator[tuple[str, int]]:
 
 
 def changed_by(call: ast.Call) -> ast.expr | None:
-    """The list, dict or the like that a call changes, if its method is one of those."""
+    """The container that a call mutates, judging by the method's name."""
     if isinstance(call.func, ast.Attribute) and call.func.attr in CHANGING_METHODS:
         return call.func.value
     return None

@@ -1,4 +1,4 @@
-"""What is known of a value without running the code: the very object, its type, or nothing.
+"""What we know about a value without running the code: the object itself, its type, or nothing.
 
 `self.orders` is a `dict[str, Order]`, so `self.orders[id]` is an `Order`, and its `tags` are a
 `set[str]`, whose order a write may not use.
@@ -20,9 +20,9 @@ from typing import Any, Final
 from pyraft_fast.machines.purity.rules import FUNCTIONS
 from pyraft_fast.worker.data.view import DataView
 
-CONTAINERS: Final = (list, dict, set, bytearray, deque)  # that change in place
+CONTAINERS: Final = (list, dict, set, bytearray, deque)  # mutable
 SET_OPERATIONS: Final = ("union", "intersection", "difference", "symmetric_difference")
-UNSEEN: Final = object()  # in place of an object that the write makes itself
+UNSEEN: Final = object()  # stands in for an object that the write creates
 
 
 @dataclass(frozen=True, eq=False)
@@ -30,8 +30,8 @@ class Value:
     """What an expression stands for, as far as that is known."""
 
     kind: Any = object  # a class, or an annotation such as `dict[str, Order]`
-    held: Any = UNSEEN  # the object, if it is there before the write runs
-    owner: Value | None = None  # of a method: what it was taken from
+    held: Any = UNSEEN  # the object, if it exists before the write runs
+    owner: Value | None = None  # for a method: the object it is bound to
     order_from: tuple[ast.expr, Value] | None = None  # for a sequence: the set that ordered it
 
     @property
@@ -41,12 +41,12 @@ class Value:
 
     @property
     def is_lasting(self) -> bool:
-        """Whether it is a list, dict or the like that outlives the write."""
+        """Whether it is a mutable container that outlives the write."""
         return isinstance(self.held, CONTAINERS)
 
     @property
     def origin(self) -> type:
-        """`dict` of `dict[str, int]`."""
+        """The plain class: `dict` for `dict[str, int]`."""
         origin = typing.get_origin(self.kind) or self.kind
         return origin if isinstance(origin, type) else object
 
@@ -61,11 +61,11 @@ class Value:
 
     @property
     def instance(self) -> Value:
-        """Of a class: what it makes."""
+        """An instance of this value, if it is a class."""
         return Value(self.held) if isinstance(self.held, type) else UNKNOWN
 
     def item(self, is_key: bool = False) -> Value:
-        """What it yields when it is iterated, or (`is_key`) when it is asked for a key."""
+        """The result of iterating over it, or with `is_key`, of subscripting it."""
         parts = typing.get_args(self.kind)
         if self.is_a(abc.ItemsView):
             return Value(GenericAlias(tuple, parts))
@@ -95,7 +95,7 @@ UNKNOWN: Final = Value()
 
 
 def known(held: Any, owner: Value | None = None) -> Value:
-    """An object that is there before the write runs."""
+    """An object that exists before the write runs."""
     if isinstance(held, DataView):  # the node: changing its data is what handlers are for
         return Value(type(held))
     if type(held) in (set, frozenset, dict):
@@ -133,13 +133,13 @@ def arithmetic(left: Value, operator: ast.operator, right: Value) -> Value:
 
 
 def container(kind: type, *parts: Value) -> Value:
-    """A list, dict or the like that the write makes, with what is known of its parts."""
+    """A container that the write creates, with what is known about its contents."""
     kinds = tuple(part.kind for part in parts)
     return Value(GenericAlias(kind, kinds) if any(one is not object for one in kinds) else kind)
 
 
 def annotated(hint: Any) -> Value:
-    """A value of an annotated type, without what says nothing of the value."""
+    """A value of an annotated type, ignoring wrappers such as `Optional` and `Final`."""
     origin, parts = typing.get_origin(hint), typing.get_args(hint)
     if origin in (typing.Union, UnionType):
         parts = tuple(part for part in parts if part is not type(None))
@@ -150,10 +150,10 @@ def annotated(hint: Any) -> Value:
 
 
 def hints_of(value: Any) -> dict[str, Any]:
-    """The annotations of a function or class as types; none where one of them cannot be found."""
+    """The resolved annotations of a function or class; empty if any of them fails to resolve."""
     try:
         return _hints_of(value)
-    except Exception:  # they are the program's code, and may say anything
+    except Exception:  # annotations are program code and can raise anything
         return {}
 
 
