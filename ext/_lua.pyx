@@ -1,12 +1,12 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
-"""Lua 5.1 for scripts: one state, with bounds on its memory and steps, that calls our commands.
+"""Lua 5.1 for scripts: an interpreter with memory and step limits that calls our commands.
 
-The interpreter is the one that lupa brings. lupa itself would make Python objects of all that
-passes and let go of Python's lock at each call, which costs more than a script's commands do.
+We use the Lua library that ships with lupa, but not lupa's binding. That would wrap every value in
+a Python object and release the GIL on every call, which costs more than the commands themselves.
 
-Lua leaves functions by `longjmp` where it raises an error, past all that Python objects need. So
-none is raised while there are some in hand: tables are touched without their metatables, and memory
-is refused to scripts only. What was too much for a reply, the script's next allocation finds out.
+Lua raises errors with `longjmp`, which would skip Python's reference counting. So no Lua error may
+be raised while we hold a Python object: we bypass metatables, and refuse memory to script code
+only. If a reply exceeds the memory limit, the script's next allocation fails.
 """
 
 cimport cython
@@ -40,9 +40,9 @@ include "_lua_api.pxi"
 
 cdef enum:
     BREATH_STEPS = 1000000  # some milliseconds, after which other threads may run
-    ENDING_STEPS = 1000  # between the errors that end a script, should one be caught
+    ENDING_STEPS = 1000  # the error repeats this often, in case the script catches it
     REPLY_STEPS_MAX = 80000000  # ten million values; a table may contain itself many times
-    RESULTS_MAX = 8000  # that Lua's stack takes
+    RESULTS_MAX = 8000  # the most that fit on Lua's stack
 
 
 @cython.final
@@ -58,8 +58,8 @@ cdef class State:
     cdef Bounds bounds
     cdef long long steps_max
     cdef bytes too_long
-    cdef list functions  # that Lua calls
-    cdef object raised  # by one of them
+    cdef list functions  # keeps the Python functions alive that Lua calls
+    cdef object raised  # an exception from one of them
     cdef readonly object journal
     cdef int protocol
 
@@ -91,7 +91,7 @@ cdef class State:
             lua_close(self.lua)
 
     def begin(self, journal, /):
-        """A script is about to run, with this journal."""
+        """Prepare to run a script with this journal."""
         self.journal = journal
         self.protocol = 2
 
@@ -130,7 +130,7 @@ cdef class State:
 
 @cython.final
 cdef class Function:
-    """One of Lua's. It returns whether it went well, and a value."""
+    """A Lua function that returns a success flag and a value."""
 
     cdef State state
     cdef int place  # in the registry
@@ -140,9 +140,9 @@ cdef class Function:
         self.place = place
 
     def __call__(self, *arguments):
-        """Both, the value as a client gets it. Where it did not go well, that is an error's text.
+        """Return (True, the value as a reply) or (False, an error message).
 
-        Raises what a function of Python has raised inside.
+        An exception from a Python callback is raised again here.
         """
         cdef State state = self.state
         cdef lua_State* lua = state.lua
@@ -167,7 +167,7 @@ cdef class Function:
             uselocale(before)
 
 
-# What Lua calls. Where `lua_error` is, no Python object may be in hand.
+# Functions that Lua calls. They must hold no Python object when they call `lua_error`.
 
 
 cdef int call_bounded(lua_State* lua) noexcept:
@@ -221,7 +221,7 @@ cdef int are_empty(lua_State* lua) noexcept:
 
 
 cdef int unpack(lua_State* lua) noexcept:
-    """As Lua's own, which counts in 32 bits how much it is asked for, and fills the stack."""
+    """Like Lua's `unpack`, whose 32-bit count can overflow and overrun the stack."""
     cdef double first, last
     cdef Py_ssize_t place, count
     luaL_checktype(lua, 1, LUA_TTABLE)
@@ -255,7 +255,7 @@ cdef int call_function(lua_State* lua) noexcept:
 
 
 cdef int serve(lua_State* lua, bint is_function) noexcept:
-    """How many values came of a call, or -1 and what to raise."""
+    """Call into Python. Return the number of results, or -1 with an error on the stack."""
     cdef State state = <State> bounds_of(lua).state
     cdef int count
     state.bounds.strict = False

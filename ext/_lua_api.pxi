@@ -1,5 +1,4 @@
-# Lua 5.1 as lupa brings it: its functions, found in lupa's library when the module is loaded, and
-# the memory that it gets.
+# The Lua 5.1 API, resolved from lupa's library at import, and the allocator that we give it.
 
 cdef extern from *:
     """
@@ -162,8 +161,8 @@ cdef extern from *:
     locale_t newlocale(int parts, const char* name, locale_t base) noexcept
     locale_t uselocale(locale_t locale) noexcept
 
-# Lua writes and reads numbers by the locale of the process, which a program may set, and not alike
-# on each node. A thread has this one instead while it is in Lua.
+# Lua formats and parses numbers in the process's locale, which may differ between nodes. A thread
+# switches to the C locale while it runs Lua.
 cdef locale_t plain_locale = newlocale(LC_ALL_MASK, b"C", <locale_t> NULL)
 if plain_locale == <locale_t> NULL:
     raise MemoryError("no memory for a locale")
@@ -176,9 +175,9 @@ cdef struct Bounds:
     long long steps_left
     long long next_breath  # other threads get a turn when `steps_left` falls below this
     long long reply_left  # steps left for converting the script's result
-    const char* too_long  # what is raised when there are none left
+    const char* too_long  # the error raised when the steps run out
     size_t too_long_size
-    PyObject* state  # whose bounds they are
+    PyObject* state  # the State that owns these limits
 
 
 cdef void* allocate(void* context, void* block, size_t old_size, size_t size) noexcept nogil:

@@ -1,5 +1,5 @@
-# `string.find`, `match`, `gmatch` and `gsub` for scripts: those of Lua 5.1, but for their bounds
-# (lua_search.h). No Python object is in hand here, since each of these may leave by an error.
+# Lua 5.1's `string.find`, `match`, `gmatch` and `gsub`, with limits (lua_search.h). Any of them may
+# raise a Lua error, so they hold no Python objects.
 
 cdef extern from "lua_search.h":
     enum:
@@ -23,11 +23,11 @@ cdef extern from "string.h":
     void* memmem(const void* data, size_t size, const void* part, size_t part_size) noexcept
 
 cdef enum:
-    ROOM_MIN = 256  # bytes of what `gsub` makes
+    ROOM_MIN = 256  # spare bytes in the output buffer of `gsub`
 
 
 cdef const char* begin_search(lua_State* lua, lua_search* search) noexcept:
-    """Take the text and the pattern, which are the first arguments; returns the pattern."""
+    """Read the first two arguments, the string and the pattern. Return the pattern."""
     cdef size_t size
     search.text = luaL_checklstring(lua, 1, &size)
     search.end = search.text + size
@@ -37,7 +37,7 @@ cdef const char* begin_search(lua_State* lua, lua_search* search) noexcept:
 
 
 cdef void end_search(lua_State* lua, lua_search* search) noexcept:
-    """Raise what was wrong, if anything was."""
+    """Raise the search's error, if it has one."""
     cdef Bounds* bounds = bounds_of(lua)
     if search.trouble != NULL:
         if search.trouble[0]:
@@ -49,7 +49,7 @@ cdef void end_search(lua_State* lua, lua_search* search) noexcept:
 cdef int push_part(
     lua_State* lua, lua_search* search, int place, const char* at, const char* end
 ) noexcept:
-    """A capture; the first one is all that was found, where there is none."""
+    """Push a capture. If the pattern has none, the whole match counts as the first."""
     cdef lua_part* part = &search.parts[place]
     if place >= search.count:
         if place > 0:
@@ -117,7 +117,7 @@ cdef int match(lua_State* lua) noexcept:
 
 
 cdef int next_match(lua_State* lua) noexcept:
-    """What `gmatch` returned: its text and pattern, and where to go on, lie with it."""
+    """The iterator of `gmatch`. Its upvalues are the string, the pattern and the position."""
     cdef lua_search search
     cdef const char* pattern
     cdef const char* at
@@ -147,10 +147,10 @@ cdef int gmatch(lua_State* lua) noexcept:
     return 1
 
 
-cdef struct Made:  # by `gsub`, in memory that Lua frees
+cdef struct Made:  # the output buffer of `gsub`, which Lua frees
     char* data
     size_t used, room
-    int place  # of it on the stack
+    int place  # its index on the stack
 
 
 cdef void put(lua_State* lua, Made* made, const char* data, size_t size) noexcept:
@@ -168,7 +168,7 @@ cdef void put(lua_State* lua, Made* made, const char* data, size_t size) noexcep
 cdef void put_text(
     lua_State* lua, Made* made, lua_search* search, const char* at, const char* end
 ) noexcept:
-    """A replacement in which `%1` stands for a capture."""
+    """Append a replacement string, in which `%1` stands for a capture."""
     cdef size_t size, part_size, place = 0
     cdef const char* text = lua_tolstring(lua, 3, &size)
     cdef const char* part
@@ -193,7 +193,7 @@ cdef void put_text(
 cdef void put_found(
     lua_State* lua, Made* made, lua_search* search, const char* at, const char* end
 ) noexcept:
-    """What comes in the place of a match; itself, where a function or a table has nothing."""
+    """Append the replacement for a match, or the match itself if a function or table gives none."""
     cdef int kind = lua_type(lua, 3), count
     cdef size_t size
     cdef const char* text
@@ -223,13 +223,13 @@ cdef int gsub(lua_State* lua) noexcept:
     cdef const char* pattern = begin_search(lua, &search)
     cdef const char* at = search.text
     cdef const char* end
-    cdef const char* kept = at  # from there on nothing was found yet
+    cdef const char* kept = at  # the start of the unmatched text not yet copied
     cdef bint is_fixed = pattern[0] == c"^"
     cdef int kind = lua_type(lua, 3)
     cdef double most = luaL_optnumber(lua, 4, search.end - search.text + 1), count = 0
     cdef Made made
     if kind == LUA_TNUMBER:
-        lua_tolstring(lua, 3, NULL)  # makes a text of it
+        lua_tolstring(lua, 3, NULL)  # converts it in place
     elif kind != LUA_TSTRING and kind != LUA_TTABLE and kind != LUA_TFUNCTION:
         luaL_argerror(lua, 3, b"string/function/table expected")
     lua_settop(lua, 4)
@@ -258,7 +258,7 @@ cdef int gsub(lua_State* lua) noexcept:
 
 
 cdef int make_search(lua_State* lua) noexcept:
-    """A table with these four."""
+    """Return a table of the four functions."""
     lua_createtable(lua, 0, 4)
     lua_pushlstring(lua, b"find", 4)
     lua_pushcclosure(lua, find, 0)

@@ -1,8 +1,8 @@
-# Values between Python and Lua: replies as scripts get them, and answers as clients get them.
+# Converts command replies to Lua values, and script results to replies.
 
 cdef enum:
-    PLAIN = 0  # values of Python as they are; others are replies, in that version of RESP
-    NESTING_MAX = 100  # of tables in what a script answers
+    PLAIN = 0  # in place of a RESP version: convert plain Python values, not replies
+    NESTING_MAX = 100  # depth of tables in a script's result
 
 cdef double DIGITS_END = 1e17  # from there on `%.17g` shows an exponent
 cdef double INT64_END = 2.0**63
@@ -11,7 +11,7 @@ cdef double INT64_END = 2.0**63
 
 
 cdef int push_all(lua_State* lua, object values) except -1:
-    """What a function of Python answered: of a tuple each value, as far as Lua takes so many."""
+    """Push a Python function's result, unpacking a tuple. Return the number of values."""
     if type(values) is not tuple:
         push(lua, values, PLAIN)
         return 1
@@ -23,7 +23,7 @@ cdef int push_all(lua_State* lua, object values) except -1:
 
 
 cdef int push(lua_State* lua, object value, int protocol) except -1:
-    """Put a value on the stack; of replies, what scripts get for them."""
+    """Push a value. Replies are converted as Redis does for this RESP version."""
     kind = type(value)
     if kind is bytes:
         lua_pushlstring(lua, PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value))
@@ -84,7 +84,7 @@ cdef int push_table(lua_State* lua, object value, int protocol) except -1:
         elif isinstance(value, dict):
             lua_pushlstring(lua, "map", 3)
             push_items(lua, value.items(), protocol)
-        elif isinstance(value, (set, frozenset)):  # whose own order is another on each node
+        elif isinstance(value, (set, frozenset)):  # sorted, as set order differs between nodes
             lua_pushlstring(lua, "set", 3)
             push_items(lua, [(item, True) for item in sorted(value, key=repr)], protocol)
         else:
@@ -98,7 +98,7 @@ cdef int push_items(lua_State* lua, object items, int protocol) except -1:
     lua_createtable(lua, 0, <int> len(items))
     for name, value in items:
         push(lua, name, protocol)
-        if lua_type(lua, -1) == LUA_TNIL:  # no table has such a name
+        if lua_type(lua, -1) == LUA_TNIL:  # nil cannot be a table key
             lua_settop(lua, -2)
             continue
         push(lua, value, protocol)
@@ -110,7 +110,7 @@ cdef int push_items(lua_State* lua, object items, int protocol) except -1:
 
 
 cdef list given(lua_State* lua):
-    """The arguments of a function: None for what is neither text, number nor boolean."""
+    """Return the arguments of a call. Anything but a string, number or boolean becomes None."""
     return [simple(lua, place) for place in range(1, lua_gettop(lua) + 1)]
 
 
@@ -131,7 +131,7 @@ cdef object simple(lua_State* lua, int place):
 
 
 cdef list words_of(lua_State* lua):
-    """The words of a command, or None where a script gave something else."""
+    """Return the words of a command, or None unless all are strings or numbers."""
     cdef int place, kind
     cdef size_t size
     cdef const char* data
@@ -154,7 +154,7 @@ cdef list words_of(lua_State* lua):
 
 
 cdef object read(lua_State* lua, int place, int depth):
-    """What a client gets for a value on the stack; a negative `place` is counted from the top."""
+    """Convert a value on the stack to a reply. A negative `place` counts from the top."""
     cdef int kind = lua_type(lua, place)
     cdef size_t size
     cdef const char* data
@@ -185,7 +185,7 @@ cdef object read(lua_State* lua, int place, int depth):
 
 
 cdef object read_table(lua_State* lua, int depth):
-    """The same for the table on top."""
+    """Convert the table on top of the stack to a reply."""
     cdef int place = 1
     if has(lua, "err", 3, LUA_TSTRING):
         return ReplyError(take(lua, depth))
@@ -224,7 +224,7 @@ cdef str one_line(str text):
 
 
 cdef bint has(lua_State* lua, const char* name, size_t size, int kind) noexcept:
-    """Put what a table on top has under a name above it, if it is of that kind."""
+    """Push a field of the top table if it has this type, and return whether it does."""
     lua_pushlstring(lua, name, size)
     lua_rawget(lua, -2)
     if lua_type(lua, -1) == kind:
@@ -234,14 +234,14 @@ cdef bint has(lua_State* lua, const char* name, size_t size, int kind) noexcept:
 
 
 cdef object take(lua_State* lua, int depth):
-    """The value on top, which is gone then."""
+    """Pop the top value and convert it."""
     value = read(lua, -1, depth)
     lua_settop(lua, -2)
     return value
 
 
 cdef object take_map(lua_State* lua, int depth):
-    """The map on top, which is gone then."""
+    """Pop the top table and convert it to a map."""
     pairs = Map()
     lua_pushnil(lua)
     while lua_next(lua, -2):

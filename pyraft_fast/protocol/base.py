@@ -1,9 +1,8 @@
-"""A connection that carries whole messages: what a protocol of one's own derives from.
+"""The base class for custom protocols: whole messages over a blocking socket.
 
-It decides how bytes get in and out of a blocking socket: all of a message is written or the
-connection is closed, and reading waits until a message is complete or the time is up. It refuses
-to know what a message is; that is `encode` and `decode`, with the names pyraft had.
-Invariant: after the connection ended, `connected()` is false and every call returns None.
+A write sends the whole message or closes the connection. A read waits for a complete message or a
+timeout. Subclasses define the format in `encode` and `decode`, named as in pyraft. Once the
+connection has ended, `connected()` is false and every read and write returns None.
 """
 
 from __future__ import annotations
@@ -17,9 +16,9 @@ RECEIVE_BYTES: Final = 65536
 
 
 class base_io:
-    """Messages on the blocking socket `sock`, which belongs to this object from now on.
+    """Reads and writes messages on the blocking socket `sock`, and takes ownership of it.
 
-    A protocol overrides `encode`, `decode` and `decodable`, and `raw_encode` where it needs to.
+    A protocol overrides `encode`, `decode`, `decodable` and, if needed, `raw_encode`.
     """
 
     def __init__(self, sock: socket.socket | None) -> None:
@@ -46,7 +45,7 @@ class base_io:
         raise NotImplementedError
 
     def decode(self, msg: bytes) -> tuple[Any, bytes]:
-        """The first message and the bytes behind it; (None, msg) when none is complete."""
+        """Return the first message and the remaining bytes, or (None, msg) if it is incomplete."""
         raise NotImplementedError
 
     def decodable(self, buff: bytes) -> bool:
@@ -58,7 +57,7 @@ class base_io:
         return self._send(self.raw_encode(msg))
 
     def write(self, msg: Any) -> int | None:
-        """Send a whole message; the bytes written, or None when the connection ended."""
+        """Send a message. Return the bytes written, or None if the connection has ended."""
         data = self.encode(msg)
         return self._send(
             data.encode("utf-8", "surrogateescape") if isinstance(data, str) else data
@@ -75,11 +74,10 @@ class base_io:
         return len(data)
 
     def read(self, timeout: float | None = None) -> Any:
-        """The next message; b"" when none is complete after `timeout` seconds (None: as long
-        as the socket's own time-out, after which the connection is closed).
+        """Return the next message, or b"" if none is complete after `timeout` seconds.
 
-        None when the connection ended, or for a message that means None: `connected()` tells
-        these apart.
+        Without a `timeout` the socket's own applies, and the connection is closed when it expires.
+        None is either a null message or the end of the connection; check `connected()`.
         """
         until = None if timeout is None else time.monotonic() + timeout
         while self.connected():
@@ -94,9 +92,9 @@ class base_io:
         return None
 
     def read_all(self, timeout: float | None = None) -> list[Any] | None:
-        """The next message and all complete ones behind it; [] after `timeout` seconds.
+        """Wait for a message and return all that are complete, or [] after `timeout` seconds.
 
-        None when the connection ended before there was one.
+        Return None if the connection ends before the first message.
         """
         first = self.read(timeout)
         if first is None and not self.connected():
@@ -112,7 +110,7 @@ class base_io:
         return messages
 
     def _receive(self, timeout: float | None) -> bool:
-        """Wait for bytes and take them in; False when the time is up first."""
+        """Wait for bytes and buffer them. Return False on a timeout."""
         sock = self.sock
         if sock is None:
             return True

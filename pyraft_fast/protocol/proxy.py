@@ -1,8 +1,8 @@
-"""A TCP proxy that shows what passes: `python -m pyraft_fast.protocol.proxy -s SERVER -a LISTEN`.
+"""A TCP proxy that prints traffic: `python -m pyraft_fast.protocol.proxy -s SERVER -a LISTEN`.
 
-Both directions flow at all times, so what a server pushes unasked passes as well; bytes are
-shown and never changed. It knows no protocol. When one side sends no more, the other is told,
-and still answers. Both addresses are `host:port`.
+Both addresses are `host:port`. The proxy knows no protocol and never changes the bytes. Both
+directions are always open, so server pushes get through. If one side stops sending, the other sees
+the end of the stream and can still reply.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ Show = Callable[[str], object]
 
 
 def dump_str(data: bytes) -> str:
-    """Bytes as lines of 16: offset, hexadecimal, and what is printable."""
+    """Format a hex dump with 16 bytes per line."""
     lines = []
     for at in range(0, len(data), LINE_BYTES):
         part = data[at : at + LINE_BYTES]
@@ -55,9 +55,9 @@ async def _pass_on(
 
 
 async def start_proxy(server: str, listen: str, show: Show) -> asyncio.Server:
-    """Listen, and pass every connection on to `server`, telling `show` each piece as text.
+    """Forward every connection on `listen` to `server`, calling `show` with a dump of each chunk.
 
-    Raises ValueError for an unreadable address, OSError when `listen` cannot be bound.
+    Raises ValueError for an invalid address, and OSError if `listen` cannot be bound.
     """
     host, port = split_address(server)
 

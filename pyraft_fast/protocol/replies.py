@@ -1,16 +1,15 @@
-"""Reply types that say more than their Python value: simple strings, maps, pushes, verbatim text.
+"""RESP types that Python has no equivalent for, such as simple strings and pushes.
 
-A handler returns them where the plain value would be shown as something else. They decide how a
-value looks to a client and nothing about its content; in the log and in snapshots they are the
-plain types they derive from.
-Source: https://redis.io/docs/latest/develop/reference/protocol-spec/
+A handler returns one to choose how a value is sent. The content is unaffected: the log and
+snapshots store the plain base type. See
+https://redis.io/docs/latest/develop/reference/protocol-spec/
 """
 
 from __future__ import annotations
 
 from typing import Any, Final
 
-NO_REPLY: Final = {"bypass": b""}  # nothing is written: the answer comes otherwise, if at all
+NO_REPLY: Final = {"bypass": b""}  # sends nothing; any reply is delivered some other way
 
 
 class Status(str):

@@ -1,8 +1,8 @@
-"""RESP for Python callers, under pyraft's names: bytes in and bytes out.
+"""RESP for Python callers, with pyraft's names, on top of the compiled parser and encoder.
 
-Thin on purpose: the compiled parser and encoder do the work. A reader takes replies and requests
-alike, since both ends of a connection use it; a line that begins with no type byte is an inline
-request with Redis' quoting. Bulk strings come as str (UTF-8 with surrogateescape).
+Both ends of a connection use the same reader, so it accepts requests and replies. A line without a
+type byte is an inline request with Redis' quoting. Bulk strings are decoded to str (UTF-8 with
+surrogateescape).
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ def resp_encoding(obj: Any) -> bytes:
 
 
 def resp_decoding(src: bytes) -> tuple[Any, bytes]:
-    """The first value in `src` and the bytes behind it.
+    """Return the first value in `src` and the remaining bytes.
 
-    (None, src) when no value is complete, (None, fewer bytes) for a nil. An error line becomes a
-    ReplyError, which is returned. Raises ProtocolError for bytes that are no RESP.
+    An incomplete value gives (None, src); a nil gives None and consumes bytes. An error line is
+    returned as a ReplyError. Raises ProtocolError for invalid RESP.
     """
     parser = ReplyParser(text=True, inline=True)
     parser.feed(src)
@@ -40,9 +40,9 @@ def resp_decoding(src: bytes) -> tuple[Any, bytes]:
 class resp_io(base_io):
     """RESP on a blocking socket.
 
-    A peer that breaks the protocol is told so, the connection is closed, and `error` holds the
-    ProtocolError. `source` has the `name` of the handler whose answers are written, for errors;
-    `proto` is the version of RESP that they are written in.
+    If the peer breaks the protocol, it gets an error, the connection is closed, and `error` holds
+    the ProtocolError. Replies are written in RESP version `proto`. Encoding errors name the handler
+    given by `source.name`.
     """
 
     def __init__(self, sock: socket.socket | None) -> None:

@@ -1,6 +1,6 @@
-"""The control worker: what a node answers about itself, and pyraft's control commands.
+"""The control worker: commands about the node itself, and pyraft's control commands.
 
-Commands about the connection (HELLO, AUTH, CLIENT ...) belong to serving.
+Connection commands such as HELLO, AUTH and CLIENT are in `serving`.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ def do_echo(node: Any, words: Words) -> Any:
     return words[1]
 
 
-@COMMANDS.local("TIME", "2.6.0", "This node's clock.")
+@COMMANDS.local("TIME", "2.6.0", "Returns this node's time.")
 def do_time(node: Any, words: Words) -> list[str]:
     alone(words)
     # This node's own clock, for people and health checks: no log entry ever sees it.
@@ -59,11 +59,11 @@ def do_time(node: Any, words: Words) -> list[str]:
 @COMMANDS.local(
     "WAIT numreplicas timeout",
     "3.0.0",
-    "How many others hold what was acknowledged.",
+    "Returns how many other nodes have all acknowledged writes.",
     group="generic",
 )
 def do_wait(node: Any, words: Words) -> int:
-    """Others that surely hold every write acknowledged so far: a majority less this node."""
+    """Return how many other nodes must have every acknowledged write: a majority minus one."""
     integer(words[1])
     if integer(words[2], "timeout is not an integer or out of range") < 0:
         raise CommandError("timeout is negative")

@@ -1,12 +1,11 @@
-"""Which writes may take more memory: a node that has no more to give refuses these.
+"""Decides which writes may need more memory. A full node refuses those.
 
-The record of a command says it with `grows`: True, False, or a function where that depends on its
-words (a `Handler` that changes nothing). A program's own commands are taken for such ones, unless
-they are marked with `no_growth`.
+A command's record states this in `grows`: True, False, or a function of the node and the command
+that changes nothing. A program's own commands count as growing unless they are marked `no_growth`.
 
-A script runs on every node alike, so it cannot be stopped where one of them is full. Whether it may
-grow is guessed before it goes into the log: not if each command that it calls is named in its text
-and none of them does. So a script that gives a lock back runs also on a full node.
+A script must do the same on every node, so one full node cannot stop it halfway. We therefore
+decide before it enters the log. It may run if its text names every command it calls and none of
+them grows. A script that releases a lock, for example, still runs on a full node.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ _FREE: Final = frozenset({"allow-oom", "no-writes"})  # flags of scripts and fun
 
 
 def no_growth(handler: HandlerT) -> HandlerT:
-    """Say of a program's write that it takes no more memory, so that a full node lets it run.
+    """Mark a write handler as needing no more memory, so that it still runs on a full node.
 
     @no_growth
     def do_forget(node, words): ...
@@ -41,7 +40,7 @@ def may_grow(handler: Handler, node: Any, words: Words) -> bool:
 
 
 def of_verbs(*verbs: str) -> Handler:
-    """For commands that grow where the word behind their name is one of these."""
+    """For a command that grows only with one of these subcommands."""
 
     def grows(node: Any, words: Words) -> bool:
         return option(words[1]) in verbs
@@ -50,7 +49,7 @@ def of_verbs(*verbs: str) -> Handler:
 
 
 def of_carried(at: int) -> Handler:
-    """For a command that runs the one of ours which stands there."""
+    """For a command that wraps the built-in command starting at word `at`."""
 
     def grows(node: Any, words: Words) -> bool:
         command = OURS.get(str(words[at]).lower())
@@ -66,7 +65,7 @@ def of_text(script: str) -> bool:
         return False
     named = [match[2].lower() for match in _NAMED.finditer(script)]
     if len(named) != len(_CALL.findall(script)):
-        return True  # a call under another name, or of a command that is made up
+        return True  # `redis.call` is aliased, or a command name is computed
     called = [OURS[name] for name in named if name in OURS]
     return any(one.kind == WRITE and marks_of(one.function).grows is not False for one in called)
 
@@ -77,12 +76,12 @@ def of_script(node: Any, words: Words) -> bool:
 
 
 def of_loaded(node: Any, words: Words) -> bool:
-    """For EVALSHA. What is not there is not run."""
+    """For EVALSHA. An unknown script does not run, so it cannot grow."""
     return of_text(node.store.scripts.get(str(words[1]).lower(), ""))
 
 
 def of_function(node: Any, words: Words) -> bool:
-    """For FCALL: all that its library calls counts."""
+    """For FCALL. Every call in the function's library counts."""
     found = node.store.libraries.find(str(words[1]))
     if found is None:
         return False

@@ -1,8 +1,8 @@
-"""Writes that change nothing need no place in the log: what a handler says of that.
+"""Lets a handler answer a write that changes nothing without using the log.
 
-`SADD` of a member that is there, `LPOP` of an empty queue, `SETNX` of a lock that is held: pollers
-send such commands all day. A node answers them as it answers linearizable reads, without an entry,
-a sync or work on other nodes, as Redis does not propagate them.
+Pollers send such writes all day: `LPOP` on an empty queue, `SETNX` on a held lock, `SADD` of an
+existing member. Redis does not propagate them. We answer them like linearizable reads, with no log
+entry, no sync and no work on other nodes.
 """
 
 from __future__ import annotations
@@ -13,16 +13,16 @@ from typing import Any, TypeVar
 from pyraft_fast.worker.marks import mark, marks_of
 from pyraft_fast.worker.words import Handler, Words
 
-Own = Callable[[Any, Any], Any]  # a user's handler, whose words are mostly a list[str] to it
+Own = Callable[[Any, Any], Any]  # a user's handler, which usually annotates its words as list[str]
 HandlerT = TypeVar("HandlerT", bound=Own)
 
 
 def idle(answer: Own) -> Callable[[HandlerT], HandlerT]:
-    """Let `answer(node, words)` reply for the write handler below it where that changes nothing.
+    """Decorate a write handler so that `answer(node, words)` replies when nothing would change.
 
-    `answer` is a read: it changes nothing itself, and returns NotImplemented if the handler would
-    change anything, or if it cannot tell; then the command goes through the log. What it returns
-    else must be what the handler would return. It may be asked several times for one command.
+    `answer` must not change anything. It returns what the handler would return, or NotImplemented
+    if the handler might change something; the command then goes through the log. It may be called
+    several times for one command.
     """
 
     def say(handler: HandlerT) -> HandlerT:
@@ -33,12 +33,12 @@ def idle(answer: Own) -> Callable[[HandlerT], HandlerT]:
 
 
 def idle_answer_of(function: Callable[..., Any]) -> Handler | None:
-    """What was said by `idle` of this very function."""
+    """Return the function that `idle` registered for this handler, if any."""
     return marks_of(function).idle
 
 
 def missing(reply: Callable[[], Any]) -> Handler:
-    """For commands of one word: `reply()` where their key is not there."""
+    """For commands whose only argument is a key: answer `reply()` if it does not exist."""
 
     def answer(node: Any, words: Words) -> Any:
         if len(words) == 2 and node.store.find(words[1]) is None:
@@ -53,8 +53,9 @@ def nothing() -> None:
 
 
 def has_none(members: Callable[[Any], Any]) -> Handler:
-    """For commands that remove members: 0 where none of them is there. `members` of a value is
-    whatever knows them by `in`.
+    """For commands that remove members: answer 0 if none of them exists.
+
+    `members(value)` must return a container that supports `in`.
     """
 
     def answer(node: Any, words: Words) -> Any:
@@ -62,7 +63,7 @@ def has_none(members: Callable[[Any], Any]) -> Handler:
         if value is None:
             return 0
         known = members(value)
-        if not known:  # a handler took the last one itself: the key goes
+        if not known:  # a program's handler emptied it, so the write must remove the key
             return NotImplemented
         for member in words[2:]:
             if member in known:
@@ -73,12 +74,12 @@ def has_none(members: Callable[[Any], Any]) -> Handler:
 
 
 def present(node: Any, words: Words) -> Any:
-    """0 where the key is there."""
+    """Answer 0 if the key exists."""
     return NotImplemented if node.store.find(words[1]) is None else 0
 
 
 def no_keys(node: Any, words: Words) -> Any:
-    """0 where none of the keys is there."""
+    """Answer 0 if none of the keys exists."""
     store = node.store
     for key in words[1:]:
         if key in store.data and store.check_ttl(key):

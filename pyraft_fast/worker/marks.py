@@ -1,7 +1,7 @@
-"""What is said of handlers beside their code: compiled functions take no attributes.
+"""Properties of handlers, kept in a side table because compiled functions take no attributes.
 
-Our own commands say it in their record (`records`), those of programs with decorators (`idle`,
-`may_wait`, `version`).
+Built-in commands declare them in their record (`records`). Programs use the decorators `idle`,
+`may_wait` and `version`.
 """
 
 from __future__ import annotations
@@ -24,20 +24,20 @@ class Stated(NamedTuple):
 
 
 class Marks(NamedTuple):
-    """What may be said of one function."""
+    """The properties of one handler."""
 
-    idle: Handler | None = None  # what it answers where it changes nothing; see `idle`
-    weigh: Weigher | None = None  # about how many bytes it is going to answer; see `weights`
-    weigh_least: int = 2  # words of the shortest command that is weighed
+    idle: Handler | None = None  # answers calls that change nothing; see `idle`
+    weigh: Weigher | None = None  # estimates the size of the reply; see `weights`
+    weigh_least: int = 2  # commands with fewer words are not weighed
     may_wait: bool = False  # it may answer with `Wait`; see `waiting`
-    waits_if: Callable[[Words], bool] | None = None  # which words make it wait, if not all do
-    give_back: GiveBack | None = None  # what undoes it when its caller is gone
+    waits_if: Callable[[Words], bool] | None = None  # tells whether a particular call may wait
+    give_back: GiveBack | None = None  # undoes the command if its caller has disconnected
     stated: Stated | None = None  # its version; see `versions`
-    code: Callable[[], int] | None = None  # stands for its code, if not its `fingerprint`
-    level: int = 1  # of the agreement that it needs; see `agreement`
+    code: Callable[[], int] | None = None  # identifies its code, in place of `fingerprint`
+    level: int = 1  # the agreement level that it needs
     machine: str = ""  # the typed machine that it belongs to
-    applied: Handler | None = None  # what the log runs in its place: it sees to what it stores
-    grows: bool | Handler = True  # it may take more memory, or with which words; see `growth`
+    applied: Handler | None = None  # runs in its place in the log, and checks what it stores
+    grows: bool | Handler = True  # whether it may need more memory; see `growth`
 
 
 _NONE: Final = Marks()
@@ -45,16 +45,16 @@ _KNOWN: Final[WeakKeyDictionary[Callable[..., Any], Marks]] = WeakKeyDictionary(
 
 
 def mark(function: Callable[..., Any], **said: Any) -> None:
-    """Say more of this function, as long as it lives; a wrapper of it is another function.
+    """Set properties for the lifetime of a function. Wrappers do not inherit them.
 
-    Raises TypeError for what has no hash or takes no weak references.
+    Raises TypeError if it is unhashable or does not support weak references.
     """
     _KNOWN[function] = _KNOWN.get(function, _NONE)._replace(**said)
 
 
 def marks_of(function: Callable[..., Any]) -> Marks:
-    """What was said of this very function, or of the one that a method is bound to."""
+    """Return the properties of a function or bound method."""
     try:
         return _KNOWN.get(getattr(function, "__func__", function), _NONE)
-    except TypeError:  # nothing can be said of it
+    except TypeError:  # it cannot have been marked
         return _NONE

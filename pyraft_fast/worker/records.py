@@ -1,16 +1,17 @@
-"""One record for each command, which stands beside its handler:
+"""Each command is described once, by a record above its handler:
 
     COMMANDS: Final = Commands("string")
 
-    @COMMANDS.write("SETEX key seconds value", "2.0.0", "Sets a string that ends.")
+    @COMMANDS.write("SETEX key seconds value", "2.0.0", "Sets a string that expires.")
     def do_setex(node, words): ...
 
-Everything that is said of a command elsewhere comes from its record: the handler table, COMMAND,
-which words are keys, what scripts may call.
+The handler table, COMMAND, key positions and the commands available to scripts all derive from
+these records.
 
-A record begins with the command as manuals write it, from which follow how many words it takes and
-where its keys are: UPPER CASE tokens, `[optional]`, `a|b` alternatives in `<>` or `[]`, `...` for
-more of what stands before. Then come the version of Redis that had it first, and a summary.
+A record starts with the syntax as in a manual: UPPER CASE tokens, `[optional]` parts, alternatives
+`a|b` inside `<>` or `[]`, and `...` to repeat the previous part. The syntax determines the number
+of arguments and where the keys are. It is followed by the Redis version that introduced the
+command, and a summary.
 """
 
 from __future__ import annotations
@@ -34,21 +35,21 @@ HandlerT = TypeVar("HandlerT", bound=Callable[..., Any])
 
 
 class Keys(NamedTuple):
-    """Which words of a command are keys, counted from its name: first, first + step ... last.
+    """The positions of a command's keys: first, first + step ... last. Its name is word 0.
 
-    A negative `last` counts from the end. With `count_at` the word there says how many keys follow;
-    any others stand in front of it. With `behind` they are the first half of what follows the word
-    that it finds.
+    A negative `last` counts from the end. If `count_at` is set, that word is the number of keys
+    that follow it, and any other keys come before it. If `behind` is set, it finds a keyword, and
+    the keys are the first half of the words after that.
     """
 
-    first: int = 0  # none
+    first: int = 0  # 0: no keys at fixed positions
     last: int = 0
     step: int = 0
     count_at: int = 0
     behind: Callable[[Words], int] | None = None
 
     def of(self, words: Words) -> list[Any]:
-        """The keys in a command. Raises CommandError where their number is none."""
+        """Return a command's keys. Raises CommandError for an invalid key count."""
         if self.count_at:
             first, count = self.count_at + 1, integer(words[self.count_at])
             if not 0 <= count <= len(words) - first:
@@ -69,7 +70,7 @@ PAIRS: Final = Keys(1, -1, 2)  # each key is followed by its value
 
 
 class Command(NamedTuple):
-    """What is known of one command; `least` and `most` count the words behind its name."""
+    """The record of one command. `least` and `most` count arguments, without the name."""
 
     name: str
     function: Callable[..., Any]
@@ -81,12 +82,12 @@ class Command(NamedTuple):
     since: str
     syntax: str  # without the name
     summary: str
-    level: int = 1  # of the agreement that has it; see `agreement`
-    access: str | None = None  # to its keys, see `Commands`; None: as its kind says
-    pages: bool = False  # what it answers differs from node to node
-    at_once: bool = False  # of a connection: it need not wait for the commands in front of it
-    before_auth: bool = False  # of a connection: it needs no password
-    in_multi: bool = False  # of a connection: behind MULTI it does not wait for EXEC
+    level: int = 1  # the agreement level that introduced it
+    access: str | None = None  # to its keys (see `Commands`); None: implied by `kind`
+    pages: bool = False  # it returns pages, which differ from node to node
+    at_once: bool = False  # connection commands: need not wait for earlier commands
+    before_auth: bool = False  # connection commands: allowed without a password
+    in_multi: bool = False  # connection commands: runs at once inside MULTI
 
     @property
     def entry(self) -> list[Any]:
@@ -95,7 +96,7 @@ class Command(NamedTuple):
 
     @property
     def copies(self) -> bool:
-        """It only reads the containers that it fetches, and sets its result. Others change them."""
+        """Whether it reads its sources and stores a new value, rather than changing them in place."""
         return {"R", "W"} <= set((self.access or "").split())
 
 
@@ -105,7 +106,7 @@ def pieces(syntax: str) -> list[str]:
 
 
 def limits_of(syntax: str) -> tuple[int, int]:
-    """The fewest and most words that a syntax allows; what is optional sets no limit."""
+    """Return the fewest and most arguments of a syntax. Optional parts lift the upper limit."""
     needed = [piece for piece in pieces(syntax) if piece != "..." and piece[0] != "["]
     ways = [[len(way.split()) for way in piece.strip("<>").split("|")] for piece in needed]
     least, most = sum(map(min, ways)), sum(map(max, ways))
@@ -113,7 +114,7 @@ def limits_of(syntax: str) -> tuple[int, int]:
 
 
 def keys_of(syntax: str) -> Keys:
-    """Which words of a syntax are keys, by their names."""
+    """Find the keys in a syntax by the names of its arguments."""
     words = [piece.strip("[]") for piece in pieces(syntax)]
     if "numkeys" in words:
         count_at = words.index("numkeys") + 1
@@ -125,25 +126,26 @@ def keys_of(syntax: str) -> Keys:
     return Keys(places[0], -len(behind) if behind[:1] == ["..."] else places[-1], 1)
 
 
-OURS: Final[dict[str, Command]] = {}  # by name, of all modules with handlers that are imported
+OURS: Final[dict[str, Command]] = {}  # the built-in commands of all imported modules, by name
 
 
 def level_of(name: str) -> int:
-    """Of the agreement that has our command of that name; 1 for those of programs."""
+    """Return the agreement level that introduced a built-in command, or 1 for any other name."""
     ours = OURS.get(name)
     return 1 if ours is None else ours.level
 
 
 class Commands(dict[str, Command]):
-    """The commands of one module by name; `group` is where COMMAND shows them.
+    """The commands of one module, by name. COMMAND lists them under `group`.
 
-    What follows from the syntax can be said otherwise: `most`, the highest number of words behind
-    the name (ANY: no limit), and `keys`.
+    `most` (the maximum number of arguments, or ANY) and `keys` override what the syntax implies.
 
-    `access` is what users need who may only read or only write some keys: by default R for a read
-    and W for a write. "RW": a write that answers what was stored, or what follows from it. "": it
-    only tells that a key is there, or how long its value is, and any permission will do. "W R": it
-    stores in the first key what it finds in all others.
+    `access` is the permission that a user needs for the keys:
+
+    - "R" or "W": the default for reads and for writes.
+    - "RW": a write whose reply reveals stored data.
+    - "": any permission will do, since only the existence or length of a value is revealed.
+    - "W R": it writes the first key and reads the others.
     """
 
     def __init__(self, group: str) -> None:
@@ -166,7 +168,7 @@ class Commands(dict[str, Command]):
         access: str | None = None,
         pages: bool = False,
     ) -> Callable[[HandlerT], HandlerT]:
-        """A command that looks at data. `pages`: it gives them in pages, on each node in others."""
+        """Register a read. Set `pages` if it returns pages that differ from node to node."""
         return self._add(
             READ, syntax, since, summary, most, keys, group, access=access, pages=pages
         )
@@ -189,10 +191,10 @@ class Commands(dict[str, Command]):
         give_back: GiveBack | None = None,
         grows: bool | Handler = True,
     ) -> Callable[[HandlerT], HandlerT]:
-        """A command that changes data, so it goes through the log.
+        """Register a write, which goes through the log.
 
-        `level` is `agreement.LEVEL` of the release that has it first. The rest is said of the
-        function; see `marks`.
+        `level` is the `agreement.LEVEL` of the release that introduced it. See `marks` for the
+        options from `idle` on.
         """
         marks = {
             "idle": idle, "weigh": weigh, "weigh_least": weigh_least, "give_back": give_back,
@@ -218,7 +220,7 @@ class Commands(dict[str, Command]):
         most: int | None = None,
         group: str | None = None,
     ) -> Callable[[HandlerT], HandlerT]:
-        """A command about the node that is asked: it runs there at once."""
+        """Register a command that runs at once on the node that receives it."""
         return self._add(LOCAL, syntax, since, summary, most, None, group)
 
     def connection(
@@ -234,10 +236,9 @@ class Commands(dict[str, Command]):
         before_auth: bool = False,
         in_multi: bool = False,
     ) -> Callable[[HandlerT], HandlerT]:
-        """A command about the connection, which its handler gets in place of the node.
+        """Register a command whose handler receives the connection instead of the node.
 
-        `at_once`: it need not wait for the commands in front of it. `before_auth`: it needs no
-        password. `in_multi`: behind MULTI it runs as elsewhere, and does not wait for EXEC.
+        See `Command` for `at_once`, `before_auth` and `in_multi`.
         """
         more = {"at_once": at_once, "before_auth": before_auth, "in_multi": in_multi}
         return self._add(
@@ -269,10 +270,11 @@ class Commands(dict[str, Command]):
 
 
 def record_of(row: Row) -> Command:
-    """The record of any command in a handler table.
+    """Return the record of any command in a handler table.
 
-    That of a program's own one comes from the first line of its docstring, "`NAME syntax`: summary"
-    or the summary alone. Where it replaces one of ours, the rest is as there.
+    For a program's own command it comes from the first line of the docstring: either "`NAME
+    syntax`: summary" or just a summary. A handler that replaces a built-in command inherits the
+    remaining fields.
     """
     named = OURS.get(row.name)
     for ours in (named, *OURS.values()):  # it may be ours under another name
@@ -294,7 +296,7 @@ def record_of(row: Row) -> Command:
 
 
 def _unknown(row: Row) -> Command:
-    """Of a handler that says nothing: its entry in the table tells how many words there are."""
+    """Build a record for an undocumented handler from the argument counts in its table entry."""
     kind = LOCAL if row.local else WRITE if row.logged else READ
     words = [f"argument{at}" for at in range(1, min(row.min, 8) + 1)]
     more = [] if row.max == row.min > 0 else ["[argument ...]"]

@@ -1,11 +1,11 @@
-"""Handler tables: what a user writes into them, and the quick form that serving looks up.
+"""Handler tables, as users write them and as serving looks them up.
 
-A table maps a lower case name to `[function, flags, min, max]`, as in pyraft. Flags: `e` or `w`
-goes through the log, `r` is a linearizable read, `a` runs at once on this node, without log or
-read gate. `min` and `max` count the words behind the name; a `max` of 0 or less sets no limit.
+As in pyraft, a table maps a lower-case name to `[function, flags, min, max]`. With the flag `e` or
+`w` a command goes through the log, with `r` it is a linearizable read, and with `a` it runs at once
+on this node. `min` and `max` count arguments; a `max` of 0 or less means no limit.
 
-Callbacks (`on_leader` ...) live in the same table, as a function or a list, and no client can
-reach them. A malformed entry is refused where it is written, not when a client hits it.
+Callbacks such as `on_leader` live in the same table, as a function or a list, but clients cannot
+call them. A malformed entry is refused when it is assigned, not when a client first uses it.
 """
 
 from __future__ import annotations
@@ -54,11 +54,11 @@ class Row:
         self.logged = not self.local and ("e" in self.flags or self.write)
 
     def fits(self, params: int) -> bool:
-        """Whether a command with `params` words behind its name may run."""
+        """Whether the command accepts `params` arguments."""
         return params >= self.min and (self.max <= 0 or params <= self.max)
 
     def arity_error(self) -> CommandError:
-        """The error for a count that does not fit."""
+        """The error for a wrong number of arguments."""
         return arity_error(self.name)
 
     @property
@@ -113,30 +113,30 @@ def check_entry(name: str, entry: Any) -> None:
         )
     if 0 < most < least:
         raise TypeError(
-            f"handler {name!r} takes {least} to {most} words, which is none; 0 sets no limit"
+            f"handler {name!r} has min {least} above max {most}; use a max of 0 for no limit"
         )
     _check_runs(f"handler {name!r}", function)
 
 
 def _check_name(name: Any) -> None:
-    """Raise TypeError for a name that no command would ever be found by."""
+    """Raise TypeError for a name that lookups could never match."""
     if not isinstance(name, str) or name != name.lower():
         raise TypeError(
-            f"handler {name!r}: its name must be a str in lower case; clients may write it as they "
-            "like"
+            f"handler {name!r}: its name must be a str in lower case; clients may send it in any "
+            "case"
         )
 
 
 def _check_runs(what: str, function: Callable[..., Any]) -> None:
-    """Raise TypeError for a function of which a call runs nothing."""
+    """Raise TypeError for coroutine and generator functions: calling one does not run its body."""
     if (
         inspect.iscoroutinefunction(function)
         or inspect.isgeneratorfunction(function)
         or inspect.isasyncgenfunction(function)
     ):
         raise TypeError(
-            f"{what} is called and must be done when it returns: {function!r} is a coroutine or a "
-            "generator, of which a call runs nothing"
+            f"{what} must be a plain function: {function!r} is a coroutine or a generator, "
+            "so calling it would not run its body"
         )
 
 
@@ -196,9 +196,9 @@ class HandlerDict(dict[str, Any]):
 
 
 class Table:
-    """Looks names up in a worker's tables and keeps what it found until a table changes.
+    """Looks up names in a worker's tables, and caches the result until a table changes.
 
-    `rows` maps a name as clients typed it to its Row; a miss there means calling `resolve`.
+    `rows` is the cache, keyed by names as clients typed them. On a miss, call `resolve`.
     """
 
     __slots__ = ("_find", "_lock", "_names", "rows")
@@ -228,7 +228,7 @@ class Table:
             return row
 
     def forget(self) -> None:
-        """Look everything up anew, since a table changed."""
+        """Clear the cache after a table has changed."""
         with self._lock:
             self.rows.clear()
 
@@ -240,15 +240,15 @@ class Table:
 
 
 def is_http(words: Words) -> bool:
-    """Whether a browser speaks, or the like: what follows is no command, whatever it looks like.
+    """Whether this is part of an HTTP request, in which case nothing after it may run.
 
-    A web page may make a browser send a request to any port, with lines of its choice in it.
+    A web page can make a browser send lines of its choice to any port.
     """
     return str(words[0]).lower() in HTTP or (len(words) == 3 and str(words[2]).startswith("HTTP/"))
 
 
 def http_error() -> CommandError:
-    """The answer to that, before the connection is closed."""
+    """The reply to an HTTP request, sent before the connection is closed."""
     return CommandError("this port speaks the Redis protocol, not HTTP")
 
 

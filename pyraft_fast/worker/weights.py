@@ -1,7 +1,7 @@
-"""How many bytes a write is about to answer, roughly: for those that answer what is stored.
+"""Estimates the reply size of writes that return stored data.
 
-Serving asks before such a write goes into the log. Past some MB that are due to one client it keeps
-the next ones until the client has read; later there is no way to make an answer wait.
+Once a write is in the log, its reply cannot be delayed. So serving asks for an estimate first, and
+holds back a client's writes while too many megabytes of replies are due to it.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet
 from pyraft_fast.worker.words import Words, integer
 
 _SAMPLES: Final = 4
-_ELEMENT_BYTES: Final = 8  # of protocol around it
+_ELEMENT_BYTES: Final = 8  # protocol overhead per element
 
 
 def weigher_of(function: Callable[..., Any]) -> tuple[Weigher | None, int]:
-    """What says it of this very function, and of how many words a command must be to be weighed.
+    """Return a handler's estimator, and the fewest words that a command needs to be estimated.
 
-    One of two words answers a single element. A weigher changes nothing, and may raise
+    A command of two words returns a single element. An estimator changes nothing, and may raise
     CommandError.
     """
     marks = marks_of(function)
@@ -29,37 +29,37 @@ def weigher_of(function: Callable[..., Any]) -> tuple[Weigher | None, int]:
 
 
 def element(value: Any) -> int:
-    """About the bytes of one string."""
+    """Estimate the bytes of one string."""
     if type(value) is str:
         return len(value) if value.isascii() else 3 * len(value)
     return len(value) if isinstance(value, (str, bytes)) else 0
 
 
 def of_old(node: Any, words: Words) -> int:
-    """For what answers the string of its key."""
+    """For commands that return their key's string."""
     return element(node.store.data.get(words[1]))
 
 
 def of_old_and_new(node: Any, words: Words) -> int:
-    """For what answers the string that it replaces; by then that may be of one just like it."""
+    """For commands that return the string they replace, which a similar write may set first."""
     return of_old(node, words) + element(words[2])
 
 
 def of_first(node: Any, words: Words) -> int:
-    """For what takes elements out of a set, or from the beginning of a list."""
+    """For commands that pop from a set or from the head of a list."""
     value = node.store.data.get(words[1])
     values = value.items if isinstance(value, RedisSet) else _list(node, words[1])
     return _some(iter(values), len(values), words)
 
 
 def of_last(node: Any, words: Words) -> int:
-    """For what takes elements from the end of a list."""
+    """For commands that pop from the tail of a list."""
     values = _list(node, words[1])
     return _some(reversed(values), len(values), words)
 
 
 def of_lowest(node: Any, words: Words) -> int:
-    """For what takes members from the low end of a sorted set."""
+    """For commands that pop the lowest members of a sorted set."""
     value = node.store.data.get(words[1])
     if not isinstance(value, SortedSet):
         return 0
@@ -67,7 +67,7 @@ def of_lowest(node: Any, words: Words) -> int:
 
 
 def of_highest(node: Any, words: Words) -> int:
-    """For what takes members from the high end of a sorted set."""
+    """For commands that pop the highest members of a sorted set."""
     value = node.store.data.get(words[1])
     if not isinstance(value, SortedSet):
         return 0
@@ -76,7 +76,7 @@ def of_highest(node: Any, words: Words) -> int:
 
 
 def of_moved(node: Any, words: Words) -> int:
-    """For what answers one element, of either end of a list."""
+    """For commands that return one element from either end of a list."""
     values = _list(node, words[1])
     return max(element(values[0]), element(values[-1])) if values else 0
 
@@ -87,7 +87,7 @@ def _list(node: Any, key: Any) -> Any:
 
 
 def _some(values: Iterator[Any], size: int, words: Words) -> int:
-    """So many elements as the third word says, if all are like the first ones; or the first."""
+    """Estimate `words[2]` elements from the first few, or one element if there is no count."""
     if len(words) == 2:
         return element(next(values, None))
     count = min(size, integer(words[2]))

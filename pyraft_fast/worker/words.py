@@ -1,10 +1,10 @@
-"""How the words of a command are read: integers, floats, byte strings and glob patterns.
+"""Parses the words of a command: integers, floats, byte strings and glob patterns.
 
-Words are `str` decoded as UTF-8 with `surrogateescape`, so any bytes survive. Lengths, ranges,
-order and patterns mean bytes, as in Redis; the helpers here are the one place that knows it.
-Commands called in-process may carry ints and floats, which are taken as they are.
+Words are `str`, decoded as UTF-8 with `surrogateescape` so that any bytes survive. As in Redis,
+lengths, ranges, order and patterns refer to bytes; the helpers here take care of that. In-process
+calls may also pass ints and floats, which are used as they are.
 
-Every error text is that of Redis 7.0. Nothing here knows a node or a key.
+Error messages match Redis 7.0. This module knows nothing about nodes or keys.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ INT64_MAX: Final = 2**63 - 1
 SURE: Final = 1 << 61  # up to here mypyc compares numbers quickly
 INT64_MIN: Final = -(2**63)
 INTEGER_CHARS_MAX: Final = 20  # "-9223372036854775808"
-INTEGER_CHARS_SURE: Final = 18  # so many always fit into 64 bits
+INTEGER_CHARS_SURE: Final = 18  # this many digits always fit into 64 bits
 FLOAT_CHARS_MAX: Final = 5 * 1024
-SMALL_MAX: Final = 1023  # counters, places and counts are mostly small: their texts are shared
+SMALL_MAX: Final = 1023  # most counters and indexes are small, so their strings are shared
 SMALL: Final = tuple(map(str, range(SMALL_MAX + 1)))
 _BY_DIGITS: Final = {digits: value for value, digits in enumerate(SMALL)}
 
 _SCAN_COUNT: Final = 10
-# Signs may be, digits too; a word that is too long for 64 bits all the same is not looked through.
+# The sign and the digits are optional. Bounded repeats keep a very long word from being scanned.
 _CURSOR: Final = re.compile(r"(|([-+]?0{0,20}[0-9]{1,20}))(?=\0|\Z)", re.ASCII)
 
 NOT_INTEGER: Final = "value is not an integer or out of range"
@@ -56,13 +56,13 @@ def subcommand_error(command: str, word: Any) -> CommandError:
 
 
 def alone(words: Words) -> None:
-    """Raise the error for any word behind the name, of commands whose row sets no limit."""
+    """Refuse any arguments. A table entry cannot do that, because a `max` of 0 means no limit."""
     if len(words) > 1:
         raise arity_error(str(words[0]).lower())
 
 
 def cited(word: Any) -> str:
-    """A word as errors of Redis show it: up to the first NUL."""
+    """Cut a word at its first NUL, as Redis does in error messages."""
     return str(word).partition("\0")[0]
 
 
@@ -98,7 +98,7 @@ def integer(word: Any, error: str = NOT_INTEGER) -> int:
 
 
 def count_of(word: Any) -> int:
-    """Read an integer whose negative is one, too, as counts of random elements and ranks are."""
+    """Read an integer that can be negated in 64 bits, such as a rank or a count of random picks."""
     value = integer(word)
     if value == INT64_MIN:
         raise CommandError(f"{OUT_OF_RANGE}, value must between {-INT64_MAX} and {INT64_MAX}")
@@ -106,7 +106,7 @@ def count_of(word: Any) -> int:
 
 
 def int32(word: Any) -> int:
-    """Read an integer of 32 bits, as Redis' numbers of databases are."""
+    """Read a 32-bit integer, such as a database number."""
     value = integer(word)
     if not -(2**31) <= value < 2**31:
         raise CommandError(f"{OUT_OF_RANGE}, value must between {-(2**31)} and {2**31 - 1}")
@@ -180,7 +180,7 @@ def byte_text(value: str) -> str:
 def glob(pattern: str) -> Callable[[Any], bool]:
     """Compile a Redis glob (`*`, `?`, `[a-z]`, `[^a]`, `\\x`) into a test of whole words.
 
-    The test raises CommandError where matching, all words together, would hold the node up.
+    The test raises CommandError once its calls together have done enough work to stall the node.
     """
     if pattern == "*":
         return lambda word: True
@@ -189,7 +189,7 @@ def glob(pattern: str) -> Callable[[Any], bool]:
 
 
 def read_cursor(word: Any) -> int:
-    """A cursor of SCAN and its kin, an unsigned 64 bit integer, as C's `strtoul` reads it."""
+    """Read a SCAN cursor: an unsigned 64-bit integer, parsed like C's `strtoul`."""
     found = _CURSOR.match(str(word))
     if found is None or int(found[2] or "0") >= 2**64:
         raise CommandError("invalid cursor")

@@ -1,8 +1,8 @@
-"""Workers: owners of handler tables, with the names and attributes of pyraft.
+"""Workers own handler tables. Their names and attributes are those of pyraft.
 
-The node's own worker serves the node's port, which is not this module's business. A worker
-registered besides listens on its own address, in threads, and speaks RESP or any protocol
-object that offers `open_io(sock)` (see listener.py).
+The node's main worker is served on the node's port by `serving`. An additional worker listens on
+its own address, using threads. It speaks RESP, or any protocol whose object has `open_io(sock)`
+(see listener.py).
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ class RespProtocol:
 
     def open_io(self, handle: socket.socket) -> Any:
         """An io object with read, write, raw_write and close on `handle`."""
-        from pyraft_fast.protocol.resp import resp_io  # the codec, wanted only by extra workers
+        from pyraft_fast.protocol.resp import resp_io  # only additional workers need it
 
         return resp_io(handle)
 
 
 class Worker:
-    """A handler table and, for a worker registered besides the node's own, a listener.
+    """A handler table and, for an additional worker, a listener.
 
-    `addr` is "ip:port" to listen on; without it the address is derived from the node's when the
-    worker is registered. `worker_offset` is what marks the worker's commands in the log.
+    `addr` is the "ip:port" to listen on. By default it is derived from the node's address when the
+    worker is registered. `worker_offset` identifies the worker's commands in the log.
     """
 
     def __init__(self, addr: str | None = None) -> None:
@@ -46,7 +46,7 @@ class Worker:
         self.worker_offset = 0
         self.connections_max = CONNECTIONS_MAX
         self._listener: Listener | None = None
-        self._password: str | None = None  # of the node
+        self._password: str | None = None  # the node's password
         if addr:
             self._set_addr(addr)
 
@@ -61,7 +61,7 @@ class Worker:
         self.changed()
 
     def changed(self) -> None:
-        """A table changed: forget what was looked up, here and wherever this worker is merged."""
+        """Clear cached lookups, here and in every worker that this one is merged into."""
         self.table.forget()
         for watcher in self._watchers:
             watcher()
@@ -136,11 +136,11 @@ class Worker:
         serve(self, node, sock)
 
     def relay_cmd(self, leader: Any, cmd: Any, worker_offset: int) -> Any:
-        """Send a command to the same worker of `leader` (anything with `.addr`) for its reply.
+        """Send a command to the same worker on `leader` (any object with `.addr`); return the
+        reply.
 
-        Commands reach the leader through the log by themselves; this remains for workers that
-        answer something only the leader knows. Raises RaftException when the leader cannot be
-        reached.
+        Writes reach the leader without this. Use it to ask for something that only the leader
+        knows. Raises RaftException if the leader cannot be reached.
         """
         host, _, port = str(leader.addr).rpartition(":")
         try:
@@ -151,7 +151,7 @@ class Worker:
         try:
             if self._password is not None:
                 pio.write(["auth", self._password])
-                pio.read()  # a refusal is repeated for the command
+                pio.read()  # if AUTH fails, the command will fail too
             pio.write(cmd)
             return pio.read()
         finally:
@@ -169,7 +169,7 @@ class MergedWorker(Worker):
             self.append_worker(worker)
 
     def append_worker(self, worker: Worker) -> None:
-        """Add another worker's table behind the others. Raises TypeError for anything else."""
+        """Add a worker's table with the lowest priority. Raises TypeError if it is not a Worker."""
         if not isinstance(worker, Worker):
             raise TypeError(f"{worker!r} is not a Worker")
         with self._merging:

@@ -31,7 +31,8 @@ SCRIPT = """
     redis.call('sadd', KEYS[1], ARGV[1], drawn)
     redis.call('restore', 'copy', 40, redis.call('dump', KEYS[1]), 'replace')
     local out = redis.call('spop', KEYS[1])
-    return redis.call('set', 'script', cjson.encode({now, out}))
+    local page, size = redis.pcall('sscan', KEYS[1], 0), redis.pcall('memory', 'usage', 'copy')
+    return redis.call('set', 'script', cjson.encode({now, out, page, size}))
 """
 ASIDE = (
     ("set", "brief", "x", "px", "40"), ("append", "brief", "y"), ("strlen", "brief"),

@@ -1,8 +1,8 @@
-"""RAFT.AS: a script with the permissions of a user.
+"""RAFT.AS runs a script with the permissions of a user.
 
-Which commands a script calls shows when it runs, and that is on every node. So its user's name goes
-into the log with it, and each node asks the rules that are in force at that place: all come to the
-same verdict. Who is restricted and sends EVAL has sent this, without knowing.
+What a script calls is known only once it runs, and it runs on every node. So a restricted user's
+EVAL is wrapped in RAFT.AS, which puts the user's name into the log. Each node applies the rules in
+force at that entry, and all reach the same verdict.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from pyraft_fast.worker.words import Words, arity_error
 
 COMMANDS: Final = Commands("scripting")
 AS, AS_READER = "raft.as", "raft.as_ro"
-CARRIED: Final = 2  # the place of the script's command
+CARRIED: Final = 2  # the position of the wrapped command
 CARRIERS: Final = {
     **dict.fromkeys(("eval", "evalsha", "fcall"), AS),
     **dict.fromkeys(("eval_ro", "evalsha_ro", "fcall_ro"), AS_READER),
@@ -27,7 +27,7 @@ CARRIERS: Final = {
 
 
 def check(user: User, words: Words) -> None:
-    """Raise the error for a command of ours that a user may not call."""
+    """Raise an error unless the user may run this built-in command."""
     facts = categories.ours(words)
     denial = user.denial(facts, words)
     if denial is not None:
@@ -67,7 +67,7 @@ def _run(node: Any, words: Words, carrier: str) -> Any:
     users = node.store.databases.users
     user = users.find(name)
     if user is None:
-        raise NoPerm(f"there is no user '{name[:128]}' any more")
+        raise NoPerm(f"user '{name[:128]}' no longer exists")
     check(user, carried)
     users.acting = user
     try:

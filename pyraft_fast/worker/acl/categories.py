@@ -1,6 +1,6 @@
-"""Which categories a command is in, and what it does to its keys, in the words of Redis 7.
+"""The Redis 7 ACL categories of each command, and how it uses its keys.
 
-Most of it follows from the command's record: its group and kind. What does not is listed here.
+Most of this follows from the group and kind in a command's record. The exceptions are listed here.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ CATEGORIES: Final = (
     "hyperloglog", "geo", "stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous",
     "connection", "transaction", "scripting",
 )  # fmt: skip
-CUSTOM_MAX: Final = 8192  # of a program's commands whose facts are kept
-CUSTOM: Final = "custom"  # of a program's handlers; those of a machine have its name
+CUSTOM_MAX: Final = 8192  # a program's commands whose facts are cached
+CUSTOM: Final = "custom"  # the category of a program's handlers; a machine's is its name
 
 
 def each(names: str, value: T) -> dict[str, T]:
@@ -60,7 +60,7 @@ _FAST: Final = frozenset(
     )
 )
 _ADMIN: Final = "admin dangerous"
-# Where group and kind say too much or too little: all but `fast`, `slow` and `blocking`.
+# Categories that group and kind do not imply. `fast`, `slow` and `blocking` are added separately.
 _OTHERS: Final = {
     **each("add_node bgsave checkpoint debug del_node getlog lastsave monitor", _ADMIN),
     **each("raft raft.as raft.as_ro raft.backup raft.shutdown role save sentinel", _ADMIN),
@@ -110,32 +110,32 @@ _SUBCOMMANDS: Final = {
     },
     "xinfo": {"help": "stream", **each("consumers groups stream", "stream read")},
 }
-_WITH_KEYS: Final = frozenset({"memory", "object", "xgroup", "xinfo"})  # behind the subcommand
+_WITH_KEYS: Final = frozenset({"memory", "object", "xgroup", "xinfo"})  # key after the subcommand
 _SUBKEY: Final = Keys(2, 2, 1)
 
 READS, CHANGES, BOTH = "R", "W", "RW"  # what commands do to their keys; see `records.Commands`
-_SORT_SKIPS: Final = {"BY": 1, "GET": 1, "LIMIT": 2, "STORE": 1}  # words behind these options
+_SORT_SKIPS: Final = {"BY": 1, "GET": 1, "LIMIT": 2, "STORE": 1}  # arguments of each option
 GEO_OPTIONS: Final = {"georadius": 6, "georadiusbymember": 5}  # where options begin
-CHANNELS: Final = {  # how many words from the second on are channels
+CHANNELS: Final = {  # how many leading arguments are channels; None: all
     "publish": 1, "spublish": 1, "subscribe": None, "ssubscribe": None, "psubscribe": None,
 }  # fmt: skip
-# They reach keys that their words do not name.
+# These commands use keys that their arguments do not name.
 _ANY_KEY: Final = frozenset({"getdump", "raft.backup", "tget", "tls", "tmk", "trm", "tset"})
 
 
 class Facts(NamedTuple):
-    """What rules look at in a command, or in one of its subcommands."""
+    """The properties of a command or subcommand that ACL rules test."""
 
     name: str  # "get", or "config|get"
     parent: str  # "config", or nothing
     categories: frozenset[str]
     keys: Keys
-    access: tuple[str, ...]  # to the first key, the second ...; the last one is that of all others
-    machine: str = ""  # the typed machine that it belongs to: a key of that name stands for it
-    has_any_key: bool = False  # nobody can tell from the words which keys it uses
+    access: tuple[str, ...]  # for each key in turn; the last item covers all remaining keys
+    machine: str = ""  # its typed machine, whose name counts as its key
+    has_any_key: bool = False  # its arguments do not show which keys it uses
 
     def keys_in(self, words: Words) -> list[tuple[str, str]]:
-        """The keys in a command, each with what happens to it."""
+        """Return a command's keys, each with the access that it needs."""
         if self.machine:
             return [(self.machine, self.access[0])]
         if self.name == "sort":
@@ -145,13 +145,13 @@ class Facts(NamedTuple):
             return [(str(words[1]), READS), *((key, CHANGES) for key in stored)]
         try:
             keys = self.keys.of(words)
-        except CommandError:  # the command will say so itself
+        except CommandError:  # the handler will report it
             return []
         access, last = self._access_in(words), len(self.access) - 1
         return [(str(key), access[min(at, last)]) for at, key in enumerate(keys)]
 
     def _access_in(self, words: Words) -> tuple[str, ...]:
-        """Of two commands it depends on their options."""
+        """For SET and BITFIELD, access depends on the options."""
         if self.name == "set":
             return (BOTH,) if "GET" in map(option, words[3:]) else (CHANGES,)
         if self.name == "bitfield" and not {"SET", "INCRBY"} & set(map(option, words[2:])):
@@ -166,7 +166,7 @@ class Facts(NamedTuple):
         return [str(word) for word in (words[1:] if count is None else words[1 : 1 + count])]
 
     def option_for_all(self, words: Words) -> str:
-        """The option of SORT that reads keys which no word names."""
+        """Return the SORT option that reads keys by pattern, or an empty string."""
         if self.name not in ("sort", "sort_ro"):
             return ""
         found = _sort_options(words)
@@ -176,7 +176,7 @@ class Facts(NamedTuple):
 
 
 def _sort_options(words: Words) -> dict[str, list[int]]:
-    """Where these options of SORT stand, if their words are complete."""
+    """Find the positions of SORT's BY, GET and STORE options that have an argument."""
     found: dict[str, list[int]] = {"BY": [], "GET": [], "STORE": []}
     at = 2
     while at < len(words):
@@ -192,7 +192,7 @@ def _sorted_into(words: Words) -> list[tuple[str, str]]:
 
 
 def _behind(words: Words, first: int, names: tuple[str, ...]) -> list[str]:
-    """The words behind these options."""
+    """Return the argument of each of these options."""
     places = range(first, len(words) - 1)
     return [str(words[at + 1]) for at in places if option(words[at]) in names]
 
@@ -209,13 +209,13 @@ def _categories_of(command: Command) -> set[str]:
 
 
 def facts_of(name: str, command: Command, custom: str = "", machine: str = "") -> dict[str, Facts]:
-    """What rules look at: of the command under "", and of each subcommand under its name.
+    """Return the facts of a command (under "") and of its subcommands (under their names).
 
-    Of a program's own command `custom` is the category that others do not have.
+    `custom` is the extra category of a program's own command.
     """
     ours = OURS.get(command.name)
     said = {custom} if custom else set()
-    if ours is None:  # of a program, and it replaces none of ours
+    if ours is None:  # a program's command that replaces no built-in one
         said |= {command.kind} & {READ, WRITE}
     else:
         said |= _categories_of(ours)
@@ -227,7 +227,7 @@ def facts_of(name: str, command: Command, custom: str = "", machine: str = "") -
     has_any_key = command.name in _ANY_KEY or (
         ours is None and not machine and command.keys == NO_KEYS
     )
-    keys = NO_KEYS if command.group == "pubsub" else command.keys  # sharded channels are none
+    keys = NO_KEYS if command.group == "pubsub" else command.keys  # channels are not keys
     whole = Facts(name, "", frozenset(said), keys, access, machine, has_any_key)
     found = {"": whole}
     for sub, categories in _SUBCOMMANDS.get(name, {}).items():
@@ -246,19 +246,19 @@ def _facts_of_ours(name: str) -> dict[str, Facts]:
 
 
 def _choose(facts: dict[str, Facts], words: Words) -> Facts:
-    """Those of the subcommand, where there is one. One that is unknown counts as the command."""
+    """Pick the subcommand's facts. A missing or unknown subcommand counts as its parent."""
     if len(facts) == 1 or len(words) < 2:
         return facts[""]
     return facts.get(str(words[1]).lower(), facts[""])
 
 
 def ours(words: Words) -> Facts:
-    """What rules look at in one of our commands, on every node alike."""
+    """Return the facts of a built-in command, which are the same on every node."""
     return _choose(_facts_of_ours(str(words[0]).lower()), words)
 
 
 class Catalogue:
-    """The commands of one node, those of its program among them."""
+    """All commands of one node, including its program's."""
 
     def __init__(self, table: Table) -> None:
         self._table = table
@@ -282,12 +282,12 @@ class Catalogue:
         return known[1]
 
     def find(self, words: Words) -> Facts | None:
-        """What rules look at in a command; None for an unknown one."""
+        """Return the facts of a command, or None if it is unknown."""
         facts = self.look_up(str(words[0]).lower())
         return None if facts is None else _choose(facts, words)
 
     def fits(self, words: Words) -> bool:
-        """Whether a command that is known has as many words as it takes."""
+        """Whether a known command has a valid number of arguments."""
         name, count = str(words[0]).lower(), len(words) - 1
         ours = OURS.get(name)
         if ours is not None and ours.kind == CONNECTION:
@@ -303,13 +303,13 @@ class Catalogue:
             yield from (self.look_up(name) or {}).values()
 
     def categories(self) -> list[str]:
-        """Those of Redis, then those of this program."""
+        """List Redis' categories, then the program's."""
         own = {category for facts in self.all() for category in facts.categories}
         return [*CATEGORIES, *sorted(own.difference(CATEGORIES))]
 
 
 def _facts_of_row(row: Row) -> dict[str, Facts]:
-    """Of a program's command, or of one of ours that it has under another name."""
+    """Return the facts of a program's command, or of its alias for a built-in one."""
     record = record_of(row)
     if record.name in OURS and OURS[record.name].function is row.function:
         return facts_of(row.name, record)

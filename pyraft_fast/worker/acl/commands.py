@@ -1,8 +1,8 @@
-"""ACL: looks after users, in the words of Redis 7.
+"""The ACL command, with the replies of Redis 7.
 
-What is said of users is that of all nodes: each answer waits until this node has what was
-acknowledged before. Names of commands are looked at here, before anything is in the log, where a
-password has never been: its hash takes its place here.
+Users belong to the cluster, so subcommands about them wait until this node has applied all
+acknowledged writes. Before a rule enters the log, we validate its command names and replace
+passwords with their hashes.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from pyraft_fast.worker.words import Words, arity_error, integer, subcommand_err
 
 COMMANDS: Final = Commands("server")
 BITS_MAX: Final = 4096
-LOG_SHOWN: Final = 10  # entries of ACL LOG without a number
+LOG_SHOWN: Final = 10  # the default count of ACL LOG
 NO_FILE: Final = (
     "This Redis instance is not configured to use an ACL file. You may want to specify users via "
     "the ACL SETUSER command and then issue a CONFIG REWRITE (assuming you have a Redis "
@@ -73,9 +73,9 @@ HELP
 
 
 def merged(rules: list[str]) -> list[str]:
-    """The same rules with each selector as one. Raises CommandError for one without an end.
+    """Join the words of each selector into one rule. Raises CommandError if one is not closed.
 
-    Redis forgets one without a word where another begins.
+    Redis silently drops an unclosed selector when another one begins.
     """
     found: list[str] = []
     inside: list[str] = []
@@ -97,7 +97,7 @@ def merged(rules: list[str]) -> list[str]:
 
 
 def knowing(catalogue: Catalogue) -> Knows:
-    """What says whether a rule names commands of this node."""
+    """Return a function that validates the command or category in a rule."""
 
     def knows(sign: str, name: str) -> str:
         if is_foreign(name):
@@ -122,14 +122,14 @@ def knowing(catalogue: Catalogue) -> Knows:
     return knows
 
 
-class Desk:
-    """ACL at one node."""
+class Acl:
+    """The subcommands of ACL."""
 
     def __init__(self, node: Any) -> None:
         self.users: Users = node.store.databases.users
         self.catalogue = Catalogue(node.worker.table)
 
-    # Of this node alone
+    # Answered from this node's own state
 
     def cat(self, words: Words) -> list[str]:
         if len(words) == 2:
@@ -162,10 +162,10 @@ class Desk:
         return [Status(line) for line in HELP.split("\n")]
 
     def whoami(self, words: Words) -> str:
-        """Of a program that holds the node. A client's is known to its connection."""
+        """Answer in-process callers. A client's connection answers this itself."""
         return DEFAULT
 
-    # Of all nodes
+    # Answered from replicated state
 
     def show_all(self, words: Words) -> Any:
         return [str(user) for _, user in sorted(self.users.known.items())]
@@ -220,21 +220,21 @@ def _shown(rules: Rules) -> dict[str, Any]:
     }
 
 
-Function = Callable[[Desk, Words], Any]
-# Function, and fewest and most words (0: any number), where that is an error of its own
+Function = Callable[[Acl, Words], Any]
+# Each subcommand's function, and its fewest and most words (0: no limit)
 HERE: Final[dict[str, tuple[Function, int, int]]] = {
-    "cat": (Desk.cat, 2, 3), "genpass": (Desk.genpass, 2, 3), "log": (Desk.log, 2, 3),
-    "save": (Desk.no_file, 2, 2), "load": (Desk.no_file, 2, 2), "help": (Desk.help, 2, 2),
-    "whoami": (Desk.whoami, 2, 2),
+    "cat": (Acl.cat, 2, 3), "genpass": (Acl.genpass, 2, 3), "log": (Acl.log, 2, 3),
+    "save": (Acl.no_file, 2, 2), "load": (Acl.no_file, 2, 2), "help": (Acl.help, 2, 2),
+    "whoami": (Acl.whoami, 2, 2),
 }  # fmt: skip
 EVERYWHERE: Final[dict[str, tuple[Function, int, int]]] = {
-    "list": (Desk.show_all, 2, 2), "users": (Desk.names, 2, 2), "getuser": (Desk.getuser, 3, 3),
-    "dryrun": (Desk.dryrun, 4, 0), "setuser": (Desk.setuser, 3, 0),
-    "deluser": (Desk.deluser, 3, 0),
+    "list": (Acl.show_all, 2, 2), "users": (Acl.names, 2, 2), "getuser": (Acl.getuser, 3, 3),
+    "dryrun": (Acl.dryrun, 4, 0), "setuser": (Acl.setuser, 3, 0),
+    "deluser": (Acl.deluser, 3, 0),
 }  # fmt: skip
 
 
-@COMMANDS.local("ACL subcommand [argument ...]", "6.0.0", "Looks after users.")
+@COMMANDS.local("ACL subcommand [argument ...]", "6.0.0", "Manages users.")
 def do_acl(node: Any, words: Words) -> Any:
     name = str(words[1]).lower()
     found = HERE.get(name) or EVERYWHERE.get(name)
@@ -247,14 +247,14 @@ def do_acl(node: Any, words: Words) -> Any:
         raise CommandError(
             f"unknown subcommand or wrong number of arguments for '{name}'. Try ACL HELP."
         )
-    desk = Desk(node)
+    acl = Acl(node)
     if name in HERE:
-        return function(desk, words)
-    return _behind(desk.users.catch_up(), lambda: function(desk, words), words)
+        return function(acl, words)
+    return _after(acl.users.catch_up(), lambda: function(acl, words), words)
 
 
-def _behind(reading: Future, act: Callable[[], Any], words: Words) -> Any:
-    """What `act` answers when this node has what was acknowledged before."""
+def _after(reading: Future, act: Callable[[], Any], words: Words) -> Any:
+    """Call `act` once `reading` completes. Return its result, or a future of it."""
     answer = Future(words)
 
     def go_on(done: Future) -> None:

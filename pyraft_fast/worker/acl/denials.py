@@ -1,4 +1,4 @@
-"""ACL LOG: what this node has refused to users lately, the newest first."""
+"""ACL LOG: this node's recent refusals, newest first."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from pyraft_fast.protocol.replies import Map
 from pyraft_fast.worker.acl.user import CHANNEL, COMMAND, KEY
 
 DENIALS_MAX: Final = 128
-TOGETHER_SECONDS: Final = 60.0  # that the same counts as one
+TOGETHER_SECONDS: Final = 60.0  # identical refusals within this time share an entry
 NAME_CHARS_MAX: Final = 1024
-PASSWORD: Final = 0  # beside what a `Denial` is about
+PASSWORD: Final = 0  # a reason in addition to those in `Denial.about`
 REASONS: Final = {PASSWORD: "auth", COMMAND: "command", KEY: "key", CHANNEL: "channel"}
 TOPLEVEL, MULTI, SCRIPT = "toplevel", "multi", "lua"  # where it happened
 
@@ -29,13 +29,13 @@ class Entry:
 
 
 class Denials:
-    """Those of one node. Loop thread only."""
+    """One node's ACL log. Loop thread only."""
 
     def __init__(self) -> None:
         self._entries: list[Entry] = []
 
     def note(self, about: int, where: str, name: str, user: str, client: str) -> None:
-        """Something was refused."""
+        """Record a refusal."""
         what, now = (about, where, name[:NAME_CHARS_MAX], user[:NAME_CHARS_MAX]), time.monotonic()
         for entry in self._entries:
             if entry.what == what and now - entry.at <= TOGETHER_SECONDS:
@@ -53,7 +53,7 @@ class Denials:
         self._entries.clear()
 
     def show(self, count: int) -> list[Map]:
-        """The newest ones."""
+        """Return the newest `count` entries."""
         now = time.monotonic()
         return [_shown(entry, now) for entry in self._entries[: max(count, 0)]]
 

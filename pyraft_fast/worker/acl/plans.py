@@ -1,6 +1,6 @@
-"""A quick look at the commands that are sent most: those whose keys stand at fixed places.
+"""A fast permission check for the most common commands: those with keys at fixed positions.
 
-It says yes or nothing. Where it does not say yes the rules are asked, which know why.
+A plan can only allow a command. Otherwise the full rules decide, and supply the reason.
 """
 
 from __future__ import annotations
@@ -11,14 +11,14 @@ from typing import Final
 from pyraft_fast.worker.acl.categories import BOTH, CHANNELS, GEO_OPTIONS, Facts
 from pyraft_fast.worker.acl.user import User
 
-PLANS_MAX: Final = 1024  # of one user, by names as they are written
-# They have channels, or keys where their syntax does not say it.
+PLANS_MAX: Final = 1024  # per user; each spelling of a name counts
+# These have channels, or keys that their syntax does not show.
 _OTHERS: Final = frozenset({"raft.once", "sort", "sort_ro", *GEO_OPTIONS, *CHANNELS})
-_BY_OPTION: Final = frozenset({"bitfield", "set"})  # what they do to their key
+_BY_OPTION: Final = frozenset({"bitfield", "set"})  # their access depends on options
 
 
 class Plan:
-    """For one user and one command, which the user may run; `least` and `most` count words."""
+    """Checks the keys of a command that a user may run. `least` and `most` count words."""
 
     __slots__ = ("first", "fits", "last", "least", "most", "step")
 
@@ -30,7 +30,7 @@ class Plan:
         self.least = self.most = 0
 
     def allows(self, words: list[str]) -> bool:
-        """Whether this very command is surely allowed."""
+        """Whether this call is certainly allowed."""
         count = len(words)
         if not self.least <= count <= self.most:
             return False
@@ -47,7 +47,7 @@ class Plan:
 
 
 def plan_of(user: User, found: Mapping[str, Facts], least: int, most: int) -> Plan | None:
-    """A plan for a command, where there is a simple one."""
+    """Return a plan for a command, or None if it needs the full rules."""
     facts, rules = found[""], user.own
     if len(found) > 1 or facts.machine or facts.has_any_key or facts.name in _OTHERS:
         return None

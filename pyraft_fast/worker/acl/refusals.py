@@ -1,4 +1,4 @@
-"""What is said to who may not do something, in the words of Redis 7."""
+"""Permission errors, worded as in Redis 7."""
 
 from __future__ import annotations
 

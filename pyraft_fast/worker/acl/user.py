@@ -1,11 +1,10 @@
-"""One user: passwords, and rules that say which commands, keys and channels are allowed.
+"""One user: passwords, and rules for the allowed commands, keys and channels.
 
-The rules are those of `ACL SETUSER` in Redis 7, and so are the texts of errors. Of the rules about
-commands the last one that fits decides; those that can decide nothing any more are dropped. So a
-user is a text of few words, which makes the same user wherever it is read.
+Rules and error messages are those of `ACL SETUSER` in Redis 7. The last matching command rule wins,
+and overridden rules are dropped. A user can therefore be stored as a short text that means the same
+on every node.
 
-A user has its own rules and maybe selectors, which are further sets of rules. A command is allowed
-where one of these sets allows all of it.
+Selectors are additional sets of rules. A command is allowed if a single set allows all of it.
 """
 
 from __future__ import annotations
@@ -24,8 +23,8 @@ from pyraft_fast.worker.words import Words, glob, raw
 ALL: Final = "@all"
 HASH: Final = re.compile("[0-9a-f]{64}")
 BLANKS: Final = re.compile(r"\s+", re.ASCII)
-SPECIAL: Final = re.compile(r"[*?\[\\]")  # what means more than itself in a pattern
-NO_NAME: Final = re.compile(r"[\s\0]", re.ASCII)  # what neither a pattern nor a user's name has
+SPECIAL: Final = re.compile(r"[*?\[\\]")  # glob metacharacters
+NO_NAME: Final = re.compile(r"[\s\0]", re.ASCII)  # not allowed in patterns and user names
 ALWAYS: Final = frozenset({"auth", "hello", "quit", "reset"})  # allowed to everybody
 
 SYNTAX: Final = "Syntax error"
@@ -45,22 +44,22 @@ MORE_CHANNELS: Final = (
     "have any effect. Try 'resetchannels' to start with an empty list of channels"
 )
 
-COMMAND, KEY, CHANNEL = 1, 2, 3  # what a denial is about; of several the last one is told
-OPTION: Final = 4  # of SORT, which would read keys that no word names
+COMMAND, KEY, CHANNEL = 1, 2, 3  # reasons for a denial; the highest one is reported
+OPTION: Final = 4  # a SORT option that reads keys by pattern
 Fits = Callable[[str], bool]
-Knows = Callable[[str, str], str]  # the sign and the name of a rule about commands: what is wrong
+Knows = Callable[[str, str], str]  # validates a rule's sign and name; returns an error or ""
 
 
 class Denial(NamedTuple):
-    """What a user may not do."""
+    """The reason why a command is refused."""
 
     about: int
-    place: int  # of the word, among keys or channels
+    place: int  # the index among the command's keys or channels
     name: str  # the command, key or channel
 
 
 def knows_all(sign: str, name: str) -> str:
-    """Of rules that were looked at before."""
+    """Accept any name. Used for rules that have already been validated."""
     return ""
 
 
@@ -71,20 +70,20 @@ class Rules:
 
     def __init__(self) -> None:
         self.commands: dict[str, bool] = {ALL: False}
-        self.keys: dict[str, str] | None = {}  # patterns, and what may happen; None: all keys
+        self.keys: dict[str, str] | None = {}  # the access for each pattern; None: all keys
         self.channels: dict[str, None] | None = {}
         self._fits: dict[str, Fits] = {}
         self._verdicts: dict[str, bool] = {}
 
     @property
     def allows_all(self) -> bool:
-        """Whether nothing is to be looked at."""
+        """Whether these rules restrict nothing."""
         return self.keys is None and self.channels is None and self.commands == {ALL: True}
 
     # Rules
 
     def change(self, rule: str, knows: Knows) -> str:
-        """Take one more rule. Returns what is wrong with it, and then nothing has changed."""
+        """Apply a rule. If it is invalid, change nothing and return the reason."""
         low = rule.lower()
         if low in ("allkeys", "~*"):
             self.keys = None
@@ -124,7 +123,7 @@ class Rules:
         return ""
 
     def _add_command(self, name: str, is_allowed: bool) -> None:
-        """Drop what this one overrules, and put it last."""
+        """Append a command rule and drop those that it overrides."""
         inside = f"{name}|"
         self.commands = {
             other: said
@@ -159,7 +158,7 @@ class Rules:
     # Verdicts
 
     def denial(self, facts: Facts, words: Words) -> Denial | None:
-        """What of a command is not allowed by this set; None where all is."""
+        """Return why this set refuses a command, or None if it allows it."""
         if not self._may_run(facts, words):
             return Denial(COMMAND, 0, facts.name)
         if self.keys is not None:
@@ -187,11 +186,11 @@ class Rules:
         return verdict
 
     def may_run(self, facts: Facts) -> bool:
-        """Whether a command is allowed, whatever its words are."""
+        """Whether a command is allowed, leaving its arguments aside."""
         return self._judge(facts, facts.name)
 
     def fits_for(self, access: str) -> list[Fits] | None:
-        """The tests of keys of which one must fit for this access; None where any key may be."""
+        """Return matchers for the keys that permit this access, or None if all keys do."""
         if self.keys is None:
             return None
         return [
@@ -207,7 +206,7 @@ class Rules:
         return False
 
     def may_use_all(self, access: str) -> bool:
-        """Whether any key may be used like this."""
+        """Whether every key permits this access."""
         return self.keys is None or access in self.keys.get("*", "")
 
     def _may_use(self, key: str, access: str) -> bool:
@@ -217,7 +216,7 @@ class Rules:
         )
 
     def may_hear(self, channel: str, is_pattern: bool) -> bool:
-        """Whether a channel may be used; a pattern must be one of those here."""
+        """Whether a channel is allowed. A pattern must equal one of the allowed patterns."""
         if self.channels is None:
             return True
         if is_pattern:
@@ -235,7 +234,7 @@ class Rules:
 
 
 def _test(pattern: str) -> Fits:
-    """Whether a name fits; most patterns are the beginning of names."""
+    """Compile a pattern, with a fast path for plain prefixes."""
     start = pattern[:-1]
     if pattern[-1:] == "*" and start.isascii() and not SPECIAL.search(start):
         return lambda name: name.startswith(start)
@@ -251,19 +250,19 @@ def _test(pattern: str) -> Fits:
 
 
 def hash_of(password: str) -> str:
-    """What is kept of a password, as Redis does."""
+    """Hash a password as Redis does."""
     return hashlib.sha256(raw(password)).hexdigest()
 
 
 def hashed(rule: str) -> str:
-    """The same rule without a password in it."""
+    """Replace the password in a rule with its hash."""
     if rule[:1] == ">":
         return "#" + hash_of(rule[1:])
     return "!" + hash_of(rule[1:]) if rule[:1] == "<" else rule
 
 
 class User:
-    """A user that `encode` wrote, or a new one. Who changes one has it alone."""
+    """A user, new or parsed from `encode`. Instances are shared, so change only a fresh copy."""
 
     __slots__ = (
         "has_no_password", "is_on", "name", "own", "passwords", "payload", "plans", "selectors",
@@ -271,7 +270,7 @@ class User:
 
     def __init__(self, name: str, text: str = "") -> None:
         self.name = name
-        self.plans: Any = None  # of who asks for each command; see `plans`
+        self.plans: Any = None  # cached fast checks; see `plans`
         self._clear()
         self.payload = ""
         for rule in text.split("\n") if text else ():
@@ -285,7 +284,7 @@ class User:
         self.selectors: list[Rules] = []
 
     def encode(self) -> str:
-        """Rules that make the same user, one a line: no pattern has a line end."""
+        """Serialize the user as one rule per line. Patterns cannot contain newlines."""
         passwords = [f"#{one}" for one in self.passwords]
         selectors = [f"({rules})" for rules in self.selectors]
         return "\n".join([*self.flags, *passwords, *str(self.own).split(" "), *selectors])
@@ -302,11 +301,11 @@ class User:
 
     @property
     def allows_all(self) -> bool:
-        """Whether nothing that this user does is to be looked at."""
+        """Whether this user is unrestricted."""
         return self.own.allows_all
 
     def change(self, rule: str, knows: Knows) -> None:
-        """Take one more rule. Raises CommandError, and then nothing has changed."""
+        """Apply a rule. If it is invalid, change nothing and raise CommandError."""
         wrong = self._change(rule, knows)
         if wrong:
             raise CommandError(f"Error in ACL SETUSER modifier '{rule[:1024]}': {wrong}")
@@ -356,21 +355,21 @@ class User:
         return ""
 
     def check_size(self) -> None:
-        """Raise CommandError for more than a user may have."""
+        """Raise CommandError if the user's rules are too long."""
         if len(self.encode()) > USER_CHARS_MAX:
-            raise CommandError(f"the rules of a user have at most {USER_CHARS_MAX:,} characters")
+            raise CommandError(f"a user's rules may have at most {USER_CHARS_MAX:,} characters")
 
     # Verdicts
 
     def accepts(self, password: str) -> bool:
-        """Whether somebody who gives this password is this user."""
+        """Whether this password authenticates the user."""
         given, is_known = hash_of(password), False
         for one in self.passwords:
             is_known |= hmac.compare_digest(one, given)
         return self.is_on and (is_known or self.has_no_password)
 
     def denial(self, facts: Facts, words: Words) -> Denial | None:
-        """What of a command is not allowed; of several sets of rules the one that allows most."""
+        """Return why a command is refused, taken from the set that came closest to allowing it."""
         worst = self.own.denial(facts, words)
         for rules in self.selectors:
             if worst is None:
@@ -380,10 +379,10 @@ class User:
         return worst
 
     def may_read_all(self, facts: Facts, words: Words) -> bool:
-        """Whether one set of rules allows a command, and any key to be read."""
+        """Whether a single set of rules allows both the command and reading every key."""
         sets = (self.own, *self.selectors)
         return any(one.may_use_all(READS) and one.denial(facts, words) is None for one in sets)
 
     def may_hear(self, channel: str, is_pattern: bool) -> bool:
-        """Whether one set of rules allows to listen there."""
+        """Whether any set of rules allows subscribing to this channel or pattern."""
         return any(one.may_hear(channel, is_pattern) for one in (self.own, *self.selectors))

@@ -1,11 +1,11 @@
-"""The users of a cluster, as every node knows them.
+"""The users of a cluster.
 
-They are replicated state, in a store that no client can select: under each name a text of rules
-(`user`). ACL SETUSER is an entry of the log, with the hash of a password in its place. What is not
-there is as Redis begins: `default` may do everything and needs no password.
+Users are replicated state: a hidden store maps each name to its rules (see `user`). ACL SETUSER is
+a log entry, with hashes in place of passwords. As in Redis, `default` starts with all permissions
+and no password.
 
-A password that the settings of a node ask for is that of `default` on this node, beside those in
-the log. So it holds before there is a log, and nobody can open such a node to everybody.
+A password in a node's settings is an additional password of `default` on that node. It applies
+before there is a log, and no ACL rule can make that node's `default` passwordless.
 """
 
 from __future__ import annotations
@@ -27,20 +27,20 @@ if TYPE_CHECKING:
     from pyraft_fast.worker.data.databases import Databases
     from pyraft_fast.worker.data.store import Store
 
-LEVEL: Final = 2  # of the agreement that has users
+LEVEL: Final = 2  # the agreement level that introduced users
 STORE: Final = "acl:users"  # no machine has such a name
 DEFAULT: Final = "default"
-FREE: Final = "on\nnopass\n~*\n&*\n+@all"  # what `default` begins with
+FREE: Final = "on\nnopass\n~*\n&*\n+@all"  # the initial rules of `default`
 # Names of entries from `agreement.SYSTEM_OFFSET`.
 SET, DELETE = "acl setuser", "acl deluser"
 
 
 def nobody(*_: Any) -> None:
-    """Where nobody wants to know."""
+    """The default callback, which does nothing."""
 
 
 class Users:
-    """Those of one node. Loop thread only, but for `check` and `may_do_all`."""
+    """One node's view of the users. Loop thread only, except for `check` and `may_look`."""
 
     __slots__ = (
         "_chars",
@@ -60,19 +60,19 @@ class Users:
 
     def __init__(self, databases: Databases) -> None:
         self._databases = databases
-        self._read: dict[str, tuple[str, User]] = {}  # the newest users that were made of texts
+        self._read: dict[str, tuple[str, User]] = {}  # parsed users, each with its source text
         self._chars: int | None = None  # of all names and rules; None until they are counted
         self.own_hashes: list[str] = []  # of the password in this node's settings
-        # As clients meet them: they stay while the data of a snapshot come in.
+        # The users that clients are checked against. They stay in force while a snapshot loads.
         self.known: dict[str, User] = {DEFAULT: User(DEFAULT, FREE)}
-        self.acting: User | None = None  # with whose permissions a script runs
+        self.acting: User | None = None  # the user of the running script
         self._pinned: dict[str, str] | None = None
         self.are_current = threading.Event()  # clear while the node catches up with the log
         self.are_current.set()
         self.denials = Denials()
-        self.on_denied: Callable[[Denial], None] = nobody  # to a script
-        self.on_change: Callable[[str], None] = nobody  # of one user; "": of any
-        # A node without a log has what it changes at once.
+        self.on_denied: Callable[[Denial], None] = nobody  # called when a script is refused
+        self.on_change: Callable[[str], None] = nobody  # gets the user's name, or "" for all users
+        # Without a log, changes apply immediately.
         self.propose: Callable[[list[Any]], Future] = self._apply_now
         self.catch_up: Callable[[], Future] = _at_once
 
@@ -83,7 +83,7 @@ class Users:
         return self._databases.enter(STORE)
 
     def find(self, name: str) -> User | None:
-        """A user as the log has it here. Who wants to change it makes another one."""
+        """Return a user as of the current log entry. Callers must not change the result."""
         text = self._store.data.look(name)
         if text is None:
             text = FREE if name == DEFAULT else None
@@ -97,7 +97,7 @@ class Users:
         return read[1]
 
     def change(self, name: str, rules: list[str]) -> None:
-        """Let a user have these rules, too. Raises CommandError, and then nothing has changed."""
+        """Apply rules to a user. On failure, change nothing and raise CommandError."""
         before = self.find(name)
         user = User(name, "" if before is None else before.encode())
         for rule in rules:
@@ -110,7 +110,7 @@ class Users:
         chars = self._chars - self._chars_of(name) + len(name) + len(text)
         if len(data) + (name not in data) > USERS_MAX or chars > USERS_CHARS_MAX:
             raise CommandError(
-                f"there are at most {USERS_MAX:,} users with {USERS_CHARS_MAX:,} characters"
+                f"at most {USERS_MAX:,} users with {USERS_CHARS_MAX:,} characters are allowed"
             )
         self._databases.change(STORE, SET, lambda store: store.put(name, text))
         self._chars = chars
@@ -121,7 +121,7 @@ class Users:
         return 0 if text is None else len(name) + len(text)
 
     def delete(self, names: list[str]) -> int:
-        """Forget users; returns how many there were."""
+        """Delete users and return how many of them existed."""
         found = [name for name in dict.fromkeys(names) if name in self._store.data]
         if self._chars is not None:
             self._chars -= sum(map(self._chars_of, found))
@@ -136,7 +136,7 @@ class Users:
         return len(found)
 
     def apply(self, words: list[Any]) -> Any:
-        """Do what an entry says."""
+        """Apply a log entry."""
         if words[0] == SET:
             self.change(words[1], words[2])
             return Status("OK")
@@ -162,7 +162,7 @@ class Users:
         self.look()
 
     def look(self) -> None:
-        """The data came from elsewhere."""
+        """Reload all users. Call this after loading a snapshot."""
         self._chars = None
         names = [DEFAULT, *dict.keys(self._store.data), *(self._pinned or ())]
         self.known = {name: user for name in names if (user := self._shown(name)) is not None}
@@ -190,7 +190,7 @@ class Users:
         return user
 
     def ask_for(self, password: str | None) -> None:
-        """The settings of this node ask for a password."""
+        """Require the password from this node's settings."""
         # Clients of earlier releases may still send it with its line end.
         accepted = () if password is None else (trim(password), password)
         self.own_hashes = [hash_of(one) for one in accepted]
@@ -198,7 +198,7 @@ class Users:
 
     @property
     def lets_in(self) -> bool:
-        """Whether who connects is `default` without a word."""
+        """Whether new connections become `default` without authenticating."""
         user = self.known[DEFAULT]
         return user.is_on and user.has_no_password
 
@@ -228,5 +228,5 @@ def _at_once() -> Future:
 def do_change(node: Any, words: list[Any]) -> Any:
     """Entry `SET name rules`, or `DELETE names`."""
     if node.store.level < LEVEL:
-        raise TryAgain("users came into the log before all nodes knew them; try again")
+        raise TryAgain("not all nodes supported users when this change was logged; try again")
     return node.store.databases.users.apply(words)

@@ -1,7 +1,7 @@
-"""CLUSTER: the group as one shard, so that clients with topology discovery find every node.
+"""CLUSTER shows the group as one shard, so that clients can discover every node.
 
-The leader shows as the master of all 16384 slots and the others as its replicas. Every node
-takes every command, so a client that ignores this loses nothing.
+The leader appears as the master of all 16384 slots, and the others as its replicas. Every node
+accepts every command, so clients are free to ignore this.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _PEER_PORT_STEP: Final = 1
 
 
 def slot_of(key: str) -> int:
-    """The slot of a key: CRC16 (XMODEM) of the key, or of what stands in its first braces."""
+    """Return a key's slot: the CRC16 (XMODEM) of its hash tag, or else of the whole key."""
     data = raw(str(key))
     start = data.find(b"{")
     if start >= 0:
@@ -49,7 +49,7 @@ def check_probe(library: str, words: Words) -> None:
 
 
 def _members(facts: Facts) -> list[dict[str, Any]]:
-    """The members, the one to show as master first: the leader, or this node without one."""
+    """List the members with the master first: the leader, or this node if there is none."""
     members = list(facts.get("members", []))
     if not members:
         members = [{"nid": facts.get("nid", ""), "addr": facts.get("addr", "")}]

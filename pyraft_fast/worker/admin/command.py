@@ -1,7 +1,8 @@
-"""COMMAND: the handler table described in the shapes that redis-cli and cluster clients read.
+"""COMMAND describes the handler table for redis-cli and cluster clients.
 
-redis-cli insists: DOCS is a map of maps with bulk strings, `arguments` an array of maps;
-COMMAND is an array of arrays whose first four elements are name, arity, flags and first key.
+redis-cli asserts on the shape of these replies. DOCS must be a map of maps with bulk strings, and
+its `arguments` an array of maps. Each entry of COMMAND must be an array that starts with the name,
+arity, flags and first key.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ COMMANDS: Final = Commands("server")
 
 
 def all_rows(node: Any) -> list[Row]:
-    """Every command of the node, those about connections included."""
+    """List all of the node's commands, including connection commands."""
     rows = {name: Row(name, one.entry) for name, one in OURS.items() if one.kind == CONNECTION}
     rows.update((row.name, row) for row in node.worker.table.all_rows())
     return [rows[name] for name in sorted(rows)]
@@ -80,7 +81,7 @@ def describe(row: Row, catalogue: Catalogue) -> list[Any]:
 
 
 def _argument(word: str) -> dict[str, Any] | None:
-    """One piece of a syntax line as a map of COMMAND DOCS, or None for a mere `...`."""
+    """Describe one part of a syntax for COMMAND DOCS. Return None for a bare `...`."""
     optional = word.startswith("[")
     inner = word.strip("[]<>").strip()
     multiple = inner.endswith("...")

@@ -1,34 +1,33 @@
-"""INFO and ROLE: facts of the node, in the lines Redis tools read.
+"""INFO, ROLE and MODULE: the state of the node, in the format that Redis tools read.
 
-The facts come as one dict from `node.info_facts()`; a missing one shows its neutral value.
+`node.info_facts()` supplies one dict. A missing fact is shown with a neutral value. The facts are:
 
-- version (str), nid (str), addr ("host:port"), run_id (40 hex digits), cluster (int)
-- uptime_seconds, connected_clients, waiting_clients, clients_max, connections_total
+- Identity: version, nid, addr ("host:port"), run_id (40 hex digits), cluster (int).
+- Counters: uptime_seconds, connected_clients, waiting_clients, clients_max, connections_total,
   connections_rejected, commands_total, commands_per_second, input_bytes, output_bytes,
-  used_memory, used_memory_rss (with what is free inside), used_memory_startup, maxmemory,
-  evicted_keys (int); maxmemory_policy (str)
-- loading (bool), fsync (str), reads (str), password (bool)
-- last_save_seconds (int, epoch), saving (bool), last_save_ok (bool), log_commands (int, since the
-  last snapshot), snapshot_index (int)
-- role ("leader", "follower", "candidate", "learner", "observer", "joining",
-  "removed"), state (one letter), term, index (last applied), commit_index, last_index,
-  leader_nid, leader_addr
-- tls_port (int); links (str): what nodes show each other, "secret", "tls", both or "open";
-  links_unproven: list of ids of those that are let in without
-- voters, learners (all others), observers (those of them that stay so): lists of ids
-- members: list of dicts with nid, addr, role, contact_ms, and on
-  a leader match, lag, state, inflight_bytes (sent ahead of answers), queued_bytes (of the link)
-- reads_linearizable, reads_lease, reads_max-age, reads_local (int): reads that were let through at
-  that level; one with an age that needed a round counts as linearizable
-- digests (mode), digests_count (entries), digests_agreed, digests_agreed_by_all (indexes up to
-  which a majority or all voters are known to have the same data), digests_differing: list of ids
-- level, level_known (int): what the members have agreed on, and what this release knows;
-  commands_refused, versions_needed: lists of handlers' names, see `serving.upgrades.versions`
-- clock_off_ms: how far this machine's clock is ahead of the cluster's time
-- wal: dict of plain values, shown as wal_<name>
-- callbacks_failed, handlers_failed (int)
-- tallies: what became of each command's calls, by name; other_tallies: of what reached no handler
-  (`serving.replica.timing`)
+  callbacks_failed, handlers_failed.
+- Memory, under INFO's own names: used_memory and its variants, mem_fragmentation_ratio and _bytes,
+  maxmemory, maxmemory_policy, evicted_keys, expired_keys.
+- Modes: loading and password (bool), fsync and reads (str).
+- Snapshots: last_save_seconds (epoch), last_save_duration_seconds, saving, last_save_ok, forks,
+  last_fork_us, snapshot_index, log_commands (since the last snapshot).
+- Raft: role (leader, follower, candidate, learner, observer, joining or removed), state (one
+  letter), term, index (last applied), commit_index, last_index, leader_nid, leader_addr.
+- Security: tls_port, links (how nodes authenticate: "secret", "tls", both or "open"),
+  links_unproven (ids of nodes admitted without proof).
+- Lists of ids: voters, learners (all non-voters), observers (learners that are never promoted).
+- members: dicts with nid, addr, role, up and contact_ms. A leader adds match, lag, state,
+  inflight_bytes (sent but not acknowledged) and queued_bytes (waiting on the link).
+- Reads served per level: reads_linearizable, reads_lease, reads_max-age, reads_local. A max-age
+  read that needed a round counts as linearizable.
+- Digests: digests (the mode), digests_count (entries), digests_differing (ids), and the indexes up
+  to which a majority or all voters agree: digests_agreed, digests_agreed_by_all.
+- Upgrades: level (agreed), level_known (by this release), and the handler names in commands_refused
+  and versions_needed; see `serving.upgrades.versions`.
+- clock_off_ms: how far this machine's clock is ahead of the cluster's.
+- wal: a dict of plain values, shown as wal_<name>.
+- tallies: call statistics by command. other_tallies covers calls that reached no handler; see
+  `serving.replica.timing`.
 """
 
 from __future__ import annotations
@@ -80,13 +79,13 @@ _RAFT_LINES: Final = {
     "digests_agreed": "digests_agreed",
     "digests_agreed_by_all": "digests_agreed_by_all",
 }
-REDIS_VERSION: Final = "7.0.15"  # whose commands, errors and reply shapes ours are held against
+REDIS_VERSION: Final = "7.0.15"  # the version that our replies and errors are tested against
 SYSTEM_BYTES: Final = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
 DOWN_MS: Final = 5000  # of silence; nodes hear from each other every second
 Facts = Mapping[str, Any]
 
 
-@COMMANDS.local("INFO [section ...]", "1.0.0", "Tells about this node.")
+@COMMANDS.local("INFO [section ...]", "1.0.0", "Returns this node's state and statistics.")
 def do_info(node: Any, words: Words) -> Verbatim:
     wanted = {str(word).lower() for word in words[1:]} or {"default"}
     if {"all", "everything"} & wanted:
@@ -175,7 +174,7 @@ def _human(size: int) -> str:
 
 
 def _memory(node: Any, facts: Facts) -> list[tuple[str, Any]]:
-    """Of the process with the data. What is free inside it counts as held, and not as used."""
+    """Report on the serving process. Free space in its heap counts as resident, but not as used."""
     held = int(facts.get("used_memory_rss", 0))
     sizes = {
         "used_memory": int(facts.get("used_memory", 0)),
@@ -250,7 +249,7 @@ def _stats(node: Any, facts: Facts) -> list[tuple[str, Any]]:
 
 
 def _hits(facts: Facts) -> list[tuple[str, int]]:
-    """Of GET alone: what nil means elsewhere differs from command to command."""
+    """Count GET only, because nil does not mean a miss for every command."""
     get = facts.get("tallies", {}).get("get")
     missed = 0 if get is None else get.missed
     return [
@@ -260,7 +259,7 @@ def _hits(facts: Facts) -> list[tuple[str, int]]:
 
 
 def _errors_of(facts: Facts) -> dict[str, int]:
-    """Errors that clients were told, by code."""
+    """Count the errors sent to clients, by code."""
     found: dict[str, int] = {}
     for tally in (*facts.get("tallies", {}).values(), *facts.get("other_tallies", ())):
         for code, count in tally.errors.items():
@@ -285,7 +284,7 @@ def _cpu(node: Any, facts: Facts) -> list[tuple[str, Any]]:
 
 
 def _commandstats(node: Any, facts: Facts) -> list[tuple[str, Any]]:
-    """Calls are counted, times are those of a sample."""
+    """Call counts are exact; times come from a sample."""
     lines = []
     for name, tally in _called(facts):
         each_us = tally.times.sum_ns / max(tally.times.count, 1) / 1000
@@ -347,7 +346,7 @@ def _replication(node: Any, facts: Facts) -> list[tuple[str, Any]]:
 
 
 def _last_heard(facts: Facts) -> list[tuple[str, int]]:
-    """Of the leader, where it was ever heard of."""
+    """Report the time since the leader's last message, if there was one."""
     leader = facts.get("leader_nid")
     members = facts.get("members", [])
     silent = [one.get("contact_ms", -1) for one in members if one["nid"] == leader]
@@ -381,7 +380,7 @@ def _cluster(node: Any, facts: Facts) -> list[tuple[str, Any]]:
     return [("cluster_enabled", 0)]
 
 
-ON_DEMAND: Final = {"commandstats", "latencystats"}  # of ALL, or by name
+ON_DEMAND: Final = {"commandstats", "latencystats"}  # shown only by name or with ALL
 SECTIONS: Final = {
     "server": _server,
     "clients": _clients,

@@ -1,18 +1,17 @@
-"""RAFT and pyraft's own control commands: membership, snapshots, the log, stopping.
+"""RAFT and pyraft's control commands: membership, snapshots, the log and shutdown.
 
-They run on the node that was asked and are no log entries themselves. What takes a while comes
-back as a future from the node, which serving awaits:
+Most run on the node that receives them, outside the log. For slow operations the node returns a
+future, which serving awaits. These methods of the node do the work:
 
-- `node.request_change(op, nid, addr)`: op is "add", "observe", "remove", "promote", "demote",
-  "address"
-- `node.request_transfer(nid)`: hand leadership over; "" lets the node choose
-- `node.request_snapshot()`: write a snapshot; the result is True
-- `node.request_backup()` and `node.request_backup_piece(name, offset)`: see RAFT.BACKUP
-- `node.read_log(start, end)`: entries of this node's log as a list of JSON-ready dicts, or a
-  future of it; None for an open end
-- `node.request_async(*words)`: run a command through the log
-- `node.shutdown()`: stop this node, returning at once
-- `node.shutdown_from_log(time_ms)`: stop too, unless the entry is from before this start
+- `request_change(op, nid, addr)`: op is add, observe, remove, promote, demote or address.
+- `request_transfer(nid)` transfers leadership; with "" the node picks a successor.
+- `request_snapshot()` writes a snapshot; the result is True.
+- `request_backup()` and `request_backup_piece(name, offset)`: see RAFT.BACKUP.
+- `read_log(start, end)` returns log entries as JSON-ready dicts, or a future of them. None leaves
+  an end open.
+- `request_async(*words)` runs a command through the log.
+- `shutdown()` begins to stop this node and returns at once.
+- `shutdown_from_log(time_ms)` does the same, unless the entry predates this start.
 """
 
 from __future__ import annotations
@@ -69,7 +68,9 @@ def do_del_node(node: Any, words: Words) -> Any:
 @COMMANDS.local("CHECKPOINT", "0.1.0", "Writes a snapshot and waits for it.")
 def do_checkpoint(node: Any, words: Words) -> Any:
     if len(words) > 1:
-        raise CommandError("a client cannot name the snapshot's file; CHECKPOINT takes no words")
+        raise CommandError(
+            "a client cannot name the snapshot's file; CHECKPOINT takes no arguments"
+        )
     return node.request_snapshot()
 
 
@@ -105,13 +106,15 @@ def do_upgrade(node: Any, words: Words) -> int:
 @COMMANDS.local(
     "RAFT.BACKUP [name offset]",
     "0.1.0",
-    "Begins a backup of now, or returns a piece of it.",
+    "Starts a backup, or returns a piece of one.",
     most=2,
     group="cluster",
 )
 def do_backup(node: Any, words: Words) -> Any:
-    """Without words the answer is a name. With name and offset it is the length of the file, or -1
-    while it is being written, and the bytes there: none behind the last, and then it is forgotten.
+    """Without arguments, start a backup and return its name.
+
+    With a name and an offset, return the file's length (-1 while it is being written) and the bytes
+    at that offset. Reading past the end returns no bytes and releases the backup.
     """
     if len(words) == 1:
         return node.request_backup()
@@ -120,7 +123,7 @@ def do_backup(node: Any, words: Words) -> Any:
     return node.request_backup_piece(str(words[1]), positive(words[2]))
 
 
-@COMMANDS.local("LASTSAVE", "1.0.0", "When the last snapshot was written, or the start.")
+@COMMANDS.local("LASTSAVE", "1.0.0", "Returns the time of the last snapshot or of the start.")
 def do_lastsave(node: Any, words: Words) -> int:
     alone(words)
     facts = node.info_facts()
@@ -157,7 +160,7 @@ def _log(node: Any, limits: Words) -> Any:
     "GETDUMP [cursor] [count]", "0.1.0", "Returns keys and values as JSON, page by page.", most=2
 )
 def do_getdump(node: Any, words: Words) -> list[Any]:
-    """Returns the cursor to go on from ("0": done), and a JSON object."""
+    """Return the next cursor ("0" at the end) and a JSON object."""
     cursor = positive(words[1], "invalid cursor") if len(words) > 1 else 0
     count = integer(words[2]) if len(words) > 2 else _PAGE_KEYS
     if not 1 <= count <= _PAGE_KEYS_MAX:
@@ -200,7 +203,7 @@ def _raft_node(node: Any, words: Words) -> Any:
     raise arity_error("raft|node")
 
 
-@COMMANDS.local("RAFT subcommand [argument ...]", "0.1.0", "Looks after the cluster.")
+@COMMANDS.local("RAFT subcommand [argument ...]", "0.1.0", "Manages the cluster.")
 def do_raft(node: Any, words: Words) -> Any:
     name, size = option(words[1]), len(words)
     if name == "INFO" and size == 2:

@@ -1,7 +1,7 @@
-"""FUNCTION and FCALL: libraries of functions in Lua, which run as scripts do.
+"""FUNCTION and FCALL: libraries of Lua functions, which run like scripts.
 
-A library is loaded anew for each call. In Redis its variables live on; here a node that was started
-in between would not have them.
+A library is loaded afresh for each call. In Redis its variables persist between calls, but here a
+restarted node would lose them and diverge.
 """
 
 from __future__ import annotations
@@ -48,8 +48,8 @@ FLUSH [ASYNC|SYNC]
 DUMP
     Return a serialized payload of all libraries, which RESTORE takes.
 RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]
-    Restore libraries: in place of all others, beside them (the default), or also in place of
-    those with the same names.
+    Restore libraries. FLUSH deletes all others first, APPEND (the default) fails on a name
+    that exists, and REPLACE overwrites libraries with the same name.
 HELP
     Prints this help."""
 # Fewest and most words of each subcommand
@@ -60,7 +60,7 @@ ARITY: Final = {
 
 
 def _read_code(node: Any, code: str) -> Library:
-    """A library, as its first line and its own code say. Raises CommandError."""
+    """Parse a library's first line and load it to find its functions. Raises CommandError."""
     first, is_more, _ = code.partition("\n")
     if not code.startswith("#!"):
         raise CommandError("Missing library metadata")
@@ -88,13 +88,13 @@ def _read_code(node: Any, code: str) -> Library:
 
 
 def _run(node: Any, code: str, function: str, count: int, words: Words, may_write: bool) -> Any:
-    """Run a function, or none to see what a library has; its first line stays as an empty one."""
+    """Run a function, or list all if it is empty. Line 1 is blanked to keep line numbers."""
     sha, text = "library:" + sha_of(code), code[code.index("\n") :]
     return run(node, sha, text, count, words, may_write, function)
 
 
 def _functions_of(node: Any, code: str) -> tuple[Function, ...]:
-    """What a library registers when it is loaded."""
+    """Return the functions that a library registers."""
     try:
         found = _run(node, code, "", 0, ["function", "", "0"], may_write=False)
     except RaftException as error:
@@ -108,7 +108,7 @@ def _functions_of(node: Any, code: str) -> tuple[Function, ...]:
 
 
 def _looks(node: Any, words: Words) -> Any:
-    """What subcommands answer that change nothing; NotImplemented for others."""
+    """Answer the read-only subcommands. Return NotImplemented for the others."""
     name, count = option(words[1]), len(words)
     if name not in ARITY:
         raise subcommand_error("function", words[1])
@@ -166,7 +166,7 @@ def _shown(library: Library, has_code: bool) -> Map:
 @COMMANDS.write(
     "FUNCTION subcommand [argument ...]",
     "7.0.0",
-    "Looks after libraries of functions.",
+    "Manages libraries of functions.",
     level=2,
     idle=_looks,
     grows=growth.of_verbs("LOAD", "RESTORE"),
@@ -197,7 +197,7 @@ def do_function(node: Any, words: Words) -> Any:
 
 
 def _restore(node: Any, words: Words) -> None:
-    """All that is in a payload, or nothing."""
+    """Restore all libraries in a payload, or none if any of them fails."""
     policy = option(words[3]) if len(words) == 4 else "APPEND"
     if policy not in ("FLUSH", "APPEND", "REPLACE"):
         raise CommandError(

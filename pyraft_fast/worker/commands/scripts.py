@@ -1,8 +1,8 @@
-"""EVAL and its relatives. A script is one command of the log, and runs on every node.
+"""EVAL and its relatives. A script is one command in the log, and runs on every node.
 
-It may use our own commands for data, not those of a program: which of them a node has is no part of
-the log. What was loaded is replicated, too, so that EVALSHA finds it on each node; when there is
-more than `SCRIPTS_BYTES_MAX`, the oldest go.
+Scripts may call built-in data commands but not a program's own, since nodes may differ in which of
+those they have. Loaded scripts are replicated, so EVALSHA works on any node. Beyond
+`SCRIPTS_BYTES_MAX` the oldest are dropped.
 """
 
 from __future__ import annotations
@@ -41,8 +41,8 @@ from pyraft_fast.worker.words import (
 COMMANDS: Final = Commands("scripting")
 
 ENGINE: Final = Engine()
-SHORT_CHARS_MAX: Final = 4096  # of a script whose name is remembered
-SHORT_MAX: Final = 256  # such scripts
+SHORT_CHARS_MAX: Final = 4096  # the SHA-1 of scripts up to this length is cached
+SHORT_MAX: Final = 256  # entries in that cache
 SHEBANG: Final = re.compile(r"#!([^ \n]*)([^\n]*)")
 HELP: Final = [
     "SCRIPT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -58,7 +58,7 @@ HELP: Final = [
 
 
 def sha_of(script: str) -> str:
-    """The name of a script."""
+    """Return the SHA-1 that names a script."""
     return _sha_of_short(script) if len(script) <= SHORT_CHARS_MAX else _digest(script)
 
 
@@ -70,15 +70,15 @@ _sha_of_short: Final = functools.lru_cache(SHORT_MAX)(_digest)
 
 
 class Caller(Journal):
-    """What `redis.call` reaches."""
+    """Runs the commands of one script, for `redis.call`."""
 
     def __init__(self, node: Any, may_write: bool) -> None:
         super().__init__(node.store.level)
-        self._own = self._node = node  # from a SELECT on another one than the script's own
+        self._own = self._node = node  # SELECT changes `_node`
         self._store: Store = node.store
         self._may_write = may_write
         users: Any = self._store.databases.users
-        self._users = None if users.acting is None else users  # one of them has sent the script
+        self._users = None if users.acting is None else users  # None: the caller is unrestricted
         self._is_heard: bool = self._store.changes.is_heard
         self._scans: dict[int | str, ScriptScans] = {}  # by database
 
@@ -150,7 +150,7 @@ class Caller(Journal):
         self._scans.clear()
 
     def draw(self) -> int:
-        """See `Journal`. Reads draw from the node's dice, too: nothing depends on what they get."""
+        """See `Journal`. Reads use the node's generator too, since no state depends on them."""
         return int(self._node.random.getrandbits(48))
 
 
@@ -164,7 +164,7 @@ def _do_time(node: Any, words: Words) -> list[str]:
 
 
 def _publish(handler: Handler) -> Handler:
-    """A message of a script: how many hear it differs from node to node, so it is told 0."""
+    """Make PUBLISH return 0 in scripts, since subscriber counts differ from node to node."""
 
     def publish(node: Any, words: Words) -> int:
         handler(node, words)
@@ -174,7 +174,7 @@ def _publish(handler: Handler) -> Handler:
 
 
 def _at_once(command: Command) -> list[Any]:
-    """The entry of a command that waits only where it says BLOCK, which no script may do."""
+    """Return a table entry that refuses the command's BLOCK option."""
     blocks: Any = marks_of(command.function).waits_if
 
     def run(node: Any, words: Words) -> Any:
@@ -218,7 +218,7 @@ ROWS.update({name.upper(): row for name, row in ROWS.items()})  # as most script
 
 
 def _read_shebang(script: str) -> tuple[str, bool]:
-    """The script without its first line, if that says `#!lua`, and whether it may write."""
+    """Strip a `#!lua` line. Return the rest, and whether the script may write."""
     found = SHEBANG.match(script) if script.startswith("#!") else None
     if found is None:
         return script, True
@@ -251,7 +251,7 @@ def run(
     may_write: bool,
     function: str | None = None,
 ) -> Any:
-    """Run a script, or a function of a library, for a command; `count` of its words are keys."""
+    """Run a script or library function. `count` is the command's number of keys."""
     if count > len(words) - 3:
         raise CommandError("Number of keys can't be greater than number of args")
     if count < 0:
@@ -339,7 +339,7 @@ def do_evalsha_ro(node: Any, words: Words) -> Any:
 @COMMANDS.write(
     "SCRIPT <LOAD|EXISTS|FLUSH|KILL|HELP> [argument ...]",
     "2.6.0",
-    "Looks after loaded scripts.",
+    "Manages loaded scripts.",
     level=2,
     grows=False,
 )

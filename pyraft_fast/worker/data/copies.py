@@ -1,7 +1,7 @@
-"""Copies of what handlers return and callers pass, so that nobody outside holds what is stored.
+"""Copies arguments and results, so that callers never hold a reference to stored data.
 
-Lists, dicts, sets and what extends them are copied, with all that lies in them. Texts and numbers
-cannot be changed, and objects of a program's own classes are its own affair: they stay as they are.
+Lists, dicts, sets and their subclasses are copied deeply. Strings and numbers are immutable and
+need no copy. Instances of a program's own classes are left to the program.
 """
 
 from __future__ import annotations
@@ -23,16 +23,16 @@ def copied(value: Any) -> Any:
 
 
 def handed_out(value: Any) -> Any:
-    """The same of what a handler returned, or an error where that cannot be copied."""
+    """Copy a handler's result, or return an error if that fails."""
     try:
         return copied(value)
-    except Exception as error:  # of a class of the program, or of a list that holds itself
+    except Exception as error:  # raised by a program's class, or for a list that contains itself
         kind = type(value).__name__
         return CommandError(f"a {kind} cannot be handed out: {type(error).__name__}: {error}")
 
 
 def copy_other(value: Any) -> Any:
-    """Of `copied`: what is no plain list, dict or tuple."""
+    """Copy anything but a plain list, dict or tuple, on behalf of `copied`."""
     kind = type(value)
     if isinstance(value, dict):
         entries = copy.copy(value)
@@ -52,7 +52,7 @@ def copy_other(value: Any) -> Any:
     return _VIEWS[kind](value) if kind in _VIEWS else value
 
 
-_VIEWS: Final[dict[type, Callable[[Any], Any]]] = {  # they would show what becomes of their dict
+_VIEWS: Final[dict[type, Callable[[Any], Any]]] = {  # views would show later changes
     type({}.keys()): lambda names: dict.fromkeys(names).keys(),
     type({}.values()): lambda parts: dict(enumerate(map(copied, parts))).values(),
     type({}.items()): lambda items: {name: copied(part) for name, part in items}.items(),

@@ -1,4 +1,4 @@
-"""The libraries of functions that FCALL finds: replicated, and in snapshots, as scripts are."""
+"""The function libraries for FCALL. Like scripts, they are replicated and stored in snapshots."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pyraft_fast.limits import LIBRARIES_BYTES_MAX
 
 
 class Function(NamedTuple):
-    """One of a library."""
+    """A function that a library registers."""
 
     name: str
     description: str | None
@@ -17,7 +17,7 @@ class Function(NamedTuple):
 
 
 class Library(NamedTuple):
-    """Its code, with the first line, and what that has."""
+    """A library's code, including its first line, and its functions."""
 
     name: str
     code: str
@@ -25,7 +25,7 @@ class Library(NamedTuple):
 
 
 class Libraries:
-    """All of them. Names of functions are the same in any case, those of libraries are not."""
+    """All loaded libraries. Library names are case-sensitive; function names are not."""
 
     def __init__(self) -> None:
         self.known: Final[dict[str, Library]] = {}
@@ -38,11 +38,11 @@ class Libraries:
         return len(self._functions)
 
     def find(self, name: str) -> tuple[Library, Function] | None:
-        """A function, and where it is."""
+        """Look up a function and its library."""
         return self._functions.get(name.lower())
 
     def put(self, library: Library, replace: bool) -> None:
-        """Take one more. Raises CommandError where something has its name, or one of its names."""
+        """Add a library. Raises CommandError if a name is taken or there is no room."""
         old = self.known.get(library.name)
         if old is not None and not replace:
             raise CommandError(f"Library '{library.name}' already exists")
@@ -64,7 +64,7 @@ class Libraries:
             self._functions[function.name.lower()] = library, function
 
     def remove(self, name: str) -> bool:
-        """Forget a library; whether it was there."""
+        """Remove a library and return whether it existed."""
         library = self.known.pop(name, None)
         if library is None:
             return False
@@ -74,13 +74,13 @@ class Libraries:
         return True
 
     def clear(self) -> None:
-        """Forget all."""
+        """Remove all libraries."""
         self.chars = 0
         self.known.clear()
         self._functions.clear()
 
     def take(self, libraries: Libraries) -> None:
-        """Have what others have from now on, and nothing else."""
+        """Replace all libraries with the given ones."""
         self.clear()
         for library in libraries.known.values():
             self.put(library, replace=False)
@@ -88,14 +88,14 @@ class Libraries:
     # Snapshots
 
     def dump(self) -> dict[str, Any]:
-        """Each as plain data, by name."""
+        """Return the libraries as plain data, by name."""
         return {
             name: [one.code, [[*function[:2], list(function.flags)] for function in one.functions]]
             for name, one in self.known.items()
         }
 
     def load(self, name: Any, value: Any) -> None:
-        """Take one of these back. Raises StorageError for anything else."""
+        """Load one item of `dump`. Raises StorageError if it is malformed."""
         try:
             code, functions = value
             made = tuple(Function(each, said, tuple(flags)) for each, said, flags in functions)

@@ -1,9 +1,9 @@
-"""Runs scripts so that every node comes to the same end, also where one is ended by force.
+"""Runs scripts with the same outcome on every node, even when a limit stops them.
 
-Steps are counted by the interpreter: the same number on every node. Memory is not that simple,
-since an interpreter that ran other scripts before is fuller than a new one. So scripts run in a
-shared interpreter; one that runs out of memory there begins anew in an interpreter of its own, with
-several times the room and the replies that it has had so far. Only what happens there counts.
+Step counts are the same everywhere. Memory use is not, because an interpreter that has run other
+scripts is fuller than a new one. A script first runs in a shared interpreter. If it runs out of
+memory there, it starts over in a new one with four times the room, and the replies it has already
+received are replayed. Only this second run can fail for lack of memory.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from pyraft_fast.worker.lua import libraries
 from pyraft_fast.worker.lua.values import packed, unpacked
 from pyraft_fast.worker.words import text as word_of
 
-REDIS_VERSION: Final = (7, 0, 0)  # whose scripts run here
+REDIS_VERSION: Final = (7, 0, 0)  # the version that scripts see
 SHARED_BYTES_MAX: Final = SCRIPT_MEMORY_BYTES_MAX // 4
 METERED_LEVEL: Final = 3  # the agreement level from which scripts pay for the work they cause
 COMPILED_MAX: Final = 1024  # scripts that an interpreter keeps
-OUT_OF_MEMORY: Final = "not enough memory"  # what Lua itself says
+OUT_OF_MEMORY: Final = "not enough memory"  # Lua's own message
 BAD_WORDS: Final = "Lua redis lib command arguments must be strings or integers"
 NO_WORDS: Final = "Please specify at least one argument for this redis lib call"
 ERROR_STEPS: Final = 200  # for a command that fails
@@ -95,18 +95,18 @@ class Interpreter:
 
     @property
     def is_full(self) -> bool:
-        """Whether it keeps so many scripts that a new one is better."""
+        """Whether it has compiled so many scripts that it should be replaced."""
         return len(self._compiled) >= COMPILED_MAX
 
     def check(self, sha: str, text: str, is_library: bool = False) -> None:
-        """Compile a script. Raises CommandError when it cannot be."""
+        """Compile a script. Raises CommandError if it is invalid."""
         if sha in self._compiled:
             return
         name, what = b"@user_script", "script (new function)"
         if is_library:
             name, what = b"@user_function", "function"
         if text[:1] == "\x1b":
-            raise CommandError(f"Error compiling {what}: it is no text")
+            raise CommandError(f"Error compiling {what}: bytecode is not accepted")
         ok, trouble = self._compile(sha, text, name)
         if not ok:
             if trouble == OUT_OF_MEMORY:
@@ -123,7 +123,7 @@ class Interpreter:
         journal: Journal,
         function: str | None = None,
     ) -> Any:
-        """What the script answers. Raises NoRoom, ReplyError, CommandError."""
+        """Run a script and return its result. Raises NoRoom, ReplyError or CommandError."""
         self._state.begin(journal)
         self._random.journal = journal
         self.check(sha, text, function is not None)
@@ -140,7 +140,7 @@ class Interpreter:
 
 
 class Journal:
-    """What a script was given by its node, for the case that it begins anew."""
+    """Records the replies that a script receives, to replay them if it has to start over."""
 
     def __init__(self, level: int) -> None:
         self.is_metered = level >= METERED_LEVEL
@@ -148,10 +148,10 @@ class Journal:
         self.steps = 0  # the cost of the last command, which `call` adds to; see `costs`
         self._seed = -1
         self._had: list[tuple[Any, int]] = []
-        self._again: list[tuple[Any, int]] = []  # the newest first
+        self._again: list[tuple[Any, int]] = []  # still to be replayed, newest first
 
     def call(self, words: list[str]) -> Any:
-        """Run a command and return what its handler does. Raises RaftException."""
+        """Run a command and return its handler's result. Raises RaftException."""
         raise NotImplementedError
 
     def may_call(self, words: list[str]) -> bool:
@@ -163,7 +163,7 @@ class Journal:
         raise NotImplementedError
 
     def begin_anew(self) -> None:
-        """The script asks for the same once more."""
+        """Replay the recorded replies before running any further command."""
         self._again = self._had[::-1]
 
     def end(self) -> None:
@@ -171,13 +171,13 @@ class Journal:
         self._had, self._again = [], []
 
     def seed(self) -> int:
-        """48 random bits, the same ones whenever they are asked for."""
+        """Return 48 random bits, the same on every call."""
         if self._seed < 0:
             self._seed = self.draw()
         return self._seed
 
     def next(self, words: list[str] | None, protocol: int) -> Any:
-        """The reply to the script's next command: as it is on the wire."""
+        """Return the reply to the script's next command, as a client would parse it."""
         if self._again:
             reply, self.steps = self._again.pop()
             return unpacked(reply)
@@ -201,7 +201,7 @@ def _too_large() -> CommandError:
 
 
 class Engine:
-    """The scripts' interpreters, of each thread its own: a process may hold several nodes."""
+    """Keeps one shared interpreter per thread, since a process may hold several nodes."""
 
     def __init__(self) -> None:
         self._own: Any = threading.local()
@@ -213,7 +213,7 @@ class Engine:
         return shared
 
     def check(self, sha: str, text: str, level: int) -> None:
-        """Raise CommandError for a text that is no script."""
+        """Raise CommandError if a script does not compile."""
         try:
             return self._interpreter(level >= METERED_LEVEL).check(sha, text)
         except NoRoom:
@@ -232,10 +232,10 @@ class Engine:
         journal: Journal,
         function: str | None = None,
     ) -> Any:
-        """What the script answers.
+        """Run a script and return its result. Raises ReplyError or CommandError.
 
-        Of a library `function` answers, and without a name all that it has is listed. Raises
-        ReplyError, CommandError.
+        If `function` is given, `text` is a library and that function is called. An empty name lists
+        the library's functions.
         """
         try:
             return self._interpreter(journal.is_metered).run(

@@ -1,4 +1,4 @@
--- cjson, as far as Redis shows it: the same texts, the same errors.
+-- cjson as Redis exposes it, with the same output and errors.
 
 local null = ...
 local byte, char, find, floor, format, gsub, sub, concat =
@@ -21,7 +21,7 @@ local function refuse(kind, reason)
   error("Cannot serialise " .. kind .. ": " .. reason, 0)
 end
 
--- How long a table is as an array; nil for an object. Much more holes than values are an error.
+-- Returns a table's length as an array, or nil for an object. A very sparse array is an error.
 local function length(values)
   local highest, count = 0, 0
   for key in next, values do
@@ -124,7 +124,7 @@ local function unit(text, at) -- the four hexadecimal digits at `at`
   return find(digits, "^%x%x%x%x$") and tonumber(digits, 16)
 end
 
-local function text_at(text, at) -- behind the opening quote
+local function text_at(text, at) -- `at` is just after the opening quote
   local parts, from = nil, at
   while true do
     local stop = find(text, '["\\%z\1-\31]', from)

@@ -1,7 +1,7 @@
-"""What scripts find in `bit`, `struct` and `math.random`, as Redis has it.
+"""Redis' `bit`, `struct` and `math.random` for scripts.
 
-Each function answers (True, what came of it) or (False, what is wrong): an error that Python raises
-would be an object in the script's hands.
+Each function returns (True, result) or (False, message), so that Python exceptions never reach a
+script.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from typing import Any, Final
 WORD: Final = 2**32 - 1
 RAND_MAX: Final = 2**31 - 1
 SIZES: Final = {"b": 1, "h": 2, "l": 8, "t": 8, "i": 4}
-SIZE_MAX: Final = 32  # of an integer with `i` and a number behind it
+SIZE_MAX: Final = 32  # the largest n in the format `i<n>`
 Answer = tuple[bool, Any]
 
 
 def answering(function: Callable[..., Any]) -> Callable[..., Answer]:
-    """Turn what it raises for wrong arguments into an answer."""
+    """Wrap a function so that it returns (True, result), or (False, message) for bad arguments."""
 
     def call(*arguments: Any) -> Answer:
         try:
@@ -87,7 +87,7 @@ BIT: Final[dict[str, Callable[..., Any]]] = {
 
 
 class _Format:
-    """Goes through a format: `<` `>` `=` `!n` set how, others are values."""
+    """Parses a format. `<`, `>`, `=` and `!n` set byte order and alignment; the rest are values."""
 
     def __init__(self, text: Any) -> None:
         if not isinstance(text, bytes):
@@ -104,7 +104,7 @@ class _Format:
         return int(self._text[start : self._at]) if self._at > start else otherwise
 
     def next(self, place: int) -> tuple[str, int, int] | None:
-        """The next value: its kind, its size, and how many bytes lie before it."""
+        """Return the next value's kind, its size, and the padding before it."""
         while self._at < len(self._text):
             kind = self._text[self._at]
             self._at += 1
@@ -172,7 +172,7 @@ def _unpack(form: Any, data: Any, start: Any = 1) -> tuple[Any, ...]:
     while (found := read.next(place)) is not None:
         kind, size, gap = found
         place += gap
-        if kind == "c" and size == 0:  # as long as the number before it says
+        if kind == "c" and size == 0:  # the previous value is the length
             size = int(found_all.pop())
         if kind == "s":
             size = data.index(b"\0", place) + 1 - place
@@ -213,7 +213,7 @@ STRUCT: Final[dict[str, Callable[..., Any]]] = {
 
 
 def double_bytes(value: Any) -> bytes:
-    """A number as msgpack has it: in four bytes if they hold it, else in eight."""
+    """Encode a float for msgpack: in four bytes if that is exact, otherwise in eight."""
     value = float(value)
     try:
         short = struct.pack(">f", value)
@@ -225,17 +225,17 @@ def double_bytes(value: Any) -> bytes:
 
 
 def double_of(data: bytes) -> float:
-    """The number in four or eight bytes."""
+    """Decode a float of four or eight bytes."""
     found: float = struct.unpack(">f" if len(data) == 4 else ">d", data)[0]
     return found
 
 
 class Random:
-    """`math.random`: the numbers of `lrand48`, from a state that every node begins with."""
+    """`math.random`: the `lrand48` generator, with the same seed on every node."""
 
     def __init__(self) -> None:
-        self.journal: Any = None  # of the script that runs: its `seed()` is the first state
-        self._begun: Any = None  # the one that `_state` is of
+        self.journal: Any = None  # the running script's; it supplies the seed
+        self._begun: Any = None  # the journal that `_state` belongs to
         self._state = 0
 
     def seed(self, value: Any) -> None:

@@ -1,4 +1,4 @@
--- cmsgpack, as Redis has it: each value in the shortest form that holds it exactly.
+-- cmsgpack as in Redis: each value takes the shortest form that holds it exactly.
 
 local double_bytes, double_of, check_keys = ...
 local byte, char, sub, concat, floor = string.byte, string.char, string.sub, table.concat, math.floor
@@ -14,7 +14,7 @@ local function big_endian(value, size)
   return concat(bytes)
 end
 
-local function head(size, short, short_max, codes) -- of texts, arrays and maps
+local function head(size, short, short_max, codes) -- the header of a string, array or map
   if size <= short_max then return char(short + size) end
   if codes[1] and size < 256 then return char(codes[1], size) end
   if size < 65536 then return char(codes[2]) .. big_endian(size, 2) end
@@ -33,7 +33,7 @@ local function integer(value)
   if value >= -128 then return char(0xD0, 256 + value) end
   if value >= -32768 then return char(0xD1) .. big_endian(65536 + value, 2) end
   if value >= -2147483648 then return char(0xD2) .. big_endian(4294967296 + value, 4) end
-  -- In two halves: no number here has 64 bits.
+  -- Write two halves, since a Lua number cannot hold 64 bits.
   local high = floor(value / 4294967296)
   return char(0xD3) .. big_endian(4294967296 + high, 4) .. big_endian(value - high * 4294967296, 4)
 end
@@ -136,7 +136,7 @@ local function map_at(text, at, count)
   return found, at
 end
 
-local SIZED = { -- code -> what follows, in how many bytes its size is
+local SIZED = { -- code -> the reader, and the bytes in the size field
   [0xD9] = { text_at, 1 }, [0xDA] = { text_at, 2 }, [0xDB] = { text_at, 4 },
   [0xC4] = { text_at, 1 }, [0xC5] = { text_at, 2 }, [0xC6] = { text_at, 4 },
   [0xDC] = { array_at, 2 }, [0xDD] = { array_at, 4 }, [0xDE] = { map_at, 2 }, [0xDF] = { map_at, 4 },

@@ -1,8 +1,10 @@
--- What scripts see, and what runs them. Loaded once into each interpreter; gets what Python gives
--- (`host`) and functions of its binding to Lua (`ext/_lua.pyx`), and returns those that Python calls.
+-- The environment of scripts, and the code that runs them. Each interpreter loads it once. It
+-- receives `host` from Python and helpers from `ext/_lua.pyx`, and returns the functions that
+-- Python calls.
 --
--- A script must do the same on every node, so nothing here tells where or when it runs: no address
--- of a table, no clock, no order that depends on either.
+-- A script must do the same on every node, so it never sees an address, a clock, or an order that
+-- depends on either. Instructions in this file count towards a script's steps: changing a function
+-- that scripts call needs a new agreement level (see level3.lua).
 
 local host, call, set_protocol, bounded, is_over, are_empty, bounded_unpack, search, meter = ...
 local getmetatable, next, rawget, rawset, select, setfenv, setmetatable, tostring, type =
@@ -13,8 +15,9 @@ local rep, sub = string.rep, string.sub
 
 local readonly = { __newindex = function() error("Attempt to modify a readonly table", 2) end }
 
--- Libraries that no script can change: what one did there, the next would find, but not on a node
--- that was started in between. What `table.insert` puts past `__newindex` is taken out at the end.
+-- Libraries are read-only. Otherwise a change would reach the next script, except on a node that
+-- restarted in between. `table.insert` bypasses `__newindex`, so we also clean up after each
+-- script.
 local shields = {}
 
 local function shielded(library)
@@ -40,8 +43,8 @@ local function with(library, others)
   return shielded(all)
 end
 
--- Errors that end a script whatever it does: its own pcall may not catch them, nor may a handler of
--- its xpcall make something else of them. Of those of commands it gets the text.
+-- These errors always end a script: its pcall cannot catch them, and its xpcall handler cannot
+-- replace them. For a command's error, pcall returns the message.
 
 local ENDS = { [host.out_of_memory] = true, [host.too_long] = true }
 local stopped
@@ -57,7 +60,7 @@ local function passing(ok, ...)
   return ok, ...
 end
 
--- What depends on addresses
+-- Replacements for functions that would reveal addresses
 
 local OBJECTS = { ["function"] = true, table = true, thread = true, userdata = true }
 
@@ -104,12 +107,12 @@ end
 
 local function bounded_rep(text, count)
   if #text * count > host.text_bytes_max then error("resulting string too large", 2) end
-  return rep(text, #text > 0 and count or 0) -- no steps are counted in there
+  return rep(text, #text > 0 and count or 0) -- repeating "" would loop without counting steps
 end
 
 -- redis.*
 
-local source -- what runs is called so in errors: "@user_script" or "@user_function"
+local source -- the chunk name in errors: "@user_script" or "@user_function"
 local running -- the name of the script or function
 
 local function line()
@@ -172,7 +175,7 @@ local function setresp(...)
   set_protocol(version)
 end
 
--- Functions of Python answer whether it went well, then what came of it, or why not.
+-- Python functions return a success flag, followed by their results or an error message.
 
 local function checked(ok, ...)
   if not ok then error(..., 3) end
@@ -189,12 +192,12 @@ local function all_wrapped(calls)
   return library
 end
 
--- What is in every script
+-- The `redis` table
 
 local redis = shielded({
   call = redis_call, pcall = redis_pcall, error_reply = error_reply, status_reply = status_reply,
   sha1hex = sha1hex, log = log, setresp = setresp,
-  -- Of older ways to replicate scripts, and of the debugger: accepted, and nothing follows.
+  -- Older replication modes and the debugger: accepted and ignored.
   replicate_commands = function() return true end, set_repl = function() end,
   breakpoint = function() return false end, debug = function() end,
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
@@ -202,9 +205,9 @@ local redis = shielded({
   REDIS_VERSION = host.version, REDIS_VERSION_NUM = host.version_number,
 })
 
--- What a library sees while it is loaded: this, and nothing else
+-- The restricted environment in which a library is loaded
 
-local registered -- its functions in order, and by name; nil when it is loaded
+local registered -- its functions, in order and by name; nil once loading is done
 
 local function refuse(text) error({ err = "ERR " .. text }, 0) end
 
@@ -334,8 +337,8 @@ local complete_globals = host.level3 and part("level3")({
 setmetatable(base, { __index = no_global })
 local beneath = { __index = base }
 
-local scripts = {} -- and libraries, by the names that Python gives them
-local environments = {} -- that scripts have
+local scripts = {} -- compiled scripts and libraries, by name
+local environments = {} -- the environment that each script was last given
 
 local function compile(name, text, shown)
   local trouble
@@ -343,7 +346,7 @@ local function compile(name, text, shown)
   return not trouble, trouble
 end
 
--- What the caller gets for what a script raised: a text.
+-- Turns a raised value into the error message for the caller.
 
 local function explained(raised)
   if stopped or ENDS[raised] then
@@ -363,7 +366,7 @@ local function explained(raised)
   return text
 end
 
--- What a script finds beside `base`. The next one finds it again, unless this one has changed it.
+-- The globals on top of `base`. The next script reuses them unless this one changed them.
 
 local environment, globals
 
@@ -386,7 +389,7 @@ local function environment_of(globals)
 end
 
 local function renew()
-  globals = { redis = redis } -- which every script asks for: it is found sooner here
+  globals = { redis = redis } -- every script uses it, and this saves a lookup
   environment = environment_of(globals)
 end
 
@@ -411,8 +414,8 @@ local function run(name, keys, argv)
   return finished(bounded(explained, script))
 end
 
--- A library is loaded anew for each call: what its functions leave in its variables, other nodes may
--- not have. Without a name the answer is what it has.
+-- A library is loaded afresh for each call, because other nodes might lack what an earlier call
+-- left in its variables. Without a name, this returns the list of its functions.
 
 local function run_library(library, name, keys, argv)
   source, running, stopped = "@user_function", name or library, nil
