@@ -5,9 +5,7 @@ Connection commands such as HELLO, AUTH and CLIENT are in `serving`.
 
 from __future__ import annotations
 
-import sys
 import time
-from itertools import islice
 from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
@@ -15,17 +13,13 @@ from pyraft_fast.protocol.replies import Status, Verbatim
 from pyraft_fast.version import VERSION
 from pyraft_fast.worker.acl import acting
 from pyraft_fast.worker.acl import commands as acl
-from pyraft_fast.worker.admin import cluster, command, config, info, raft_control, sentinel
+from pyraft_fast.worker.admin import cluster, command, config, info, memory, raft_control, sentinel
 from pyraft_fast.worker.commands import eviction, once, publishing
 from pyraft_fast.worker.records import Commands
 from pyraft_fast.worker.words import (
     Words,
     alone,
-    arity_error,
     integer,
-    option,
-    subcommand_error,
-    syntax_error,
 )
 from pyraft_fast.worker.worker import RespProtocol, Worker
 
@@ -33,7 +27,6 @@ COMMANDS: Final = Commands("server")
 
 PONG: Final = Status("PONG")
 NO_VOTE: Final = ("learner", "observer")
-_SAMPLES: Final = 5
 
 
 @COMMANDS.local(
@@ -87,54 +80,14 @@ def do_lolwut(node: Any, words: Words) -> Verbatim:
     return Verbatim(f"One log, many nodes.\npyraft-fast ver. {VERSION}\n")
 
 
-@COMMANDS.read(
-    "MEMORY <USAGE|HELP> [argument ...]", "4.0.0", "Estimates the memory of a key.", access=""
-)
-def do_memory(node: Any, words: Words) -> Any:
-    name = option(words[1])
-    if name == "HELP":
-        return [Status("MEMORY USAGE <key> [SAMPLES <count>]")]
-    if name != "USAGE":
-        raise subcommand_error("memory", words[1])
-    if len(words) < 3:
-        raise arity_error("memory|usage")
-    samples = _SAMPLES
-    for at in range(3, len(words), 2):
-        if option(words[at]) != "SAMPLES" or at + 1 == len(words):
-            raise syntax_error()
-        samples = integer(words[at + 1])
-        if samples < 0:
-            raise syntax_error()
-    value = node.store.find(words[2])
-    if value is None:
-        return None
-    return sys.getsizeof(words[2]) + _bytes_of(value, samples or sys.maxsize)
-
-
-def _bytes_of(value: Any, samples: int) -> int:
-    """About how much memory a value takes, judged by its first `samples` elements."""
-    own = sys.getsizeof(value)
-    if isinstance(value, (str, bytes, int, float)):
-        return own
-    size = len(value) if hasattr(value, "__len__") else 0
-    if not size:
-        return own
-    if isinstance(value, dict):
-        parts = [sys.getsizeof(k) + _bytes_of(v, 1) for k, v in islice(value.items(), samples)]
-    else:
-        parts = [_bytes_of(part, 1) for part in islice(value, samples)]
-    per_slot = 100 if hasattr(value, "items") else 8
-    return own + size * (per_slot + sum(parts) // len(parts))
-
-
 class BaseWorker(Worker):
     """Control commands; part of every node's default worker."""
 
     def __init__(self, addr: str | None = None) -> None:
         super().__init__(addr)
         for module in (
-            acl, acting, cluster, command, config, eviction, info, once, publishing, raft_control,
-            sentinel,
+            acl, acting, cluster, command, config, eviction, info, memory, once, publishing,
+            raft_control, sentinel,
         ):  # fmt: skip
             self.handler.update(module.COMMANDS.table())
         self.handler.update(COMMANDS.table())

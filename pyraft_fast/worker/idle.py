@@ -75,7 +75,7 @@ def has_none(members: Callable[[Any], Any]) -> Handler:
 
 def present(node: Any, words: Words) -> Any:
     """Answer 0 if the key exists."""
-    return NotImplemented if node.store.find(words[1]) is None else 0
+    return 0 if node.store.has(words[1]) else NotImplemented
 
 
 def no_keys(node: Any, words: Words) -> Any:

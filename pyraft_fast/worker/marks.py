@@ -27,6 +27,8 @@ class Marks(NamedTuple):
     """The properties of one handler."""
 
     idle: Handler | None = None  # answers calls that change nothing; see `idle`
+    idle_if: Callable[[Words], bool] | None = None  # which calls may be idle, if not all
+    idle_least: int = 0  # calls with fewer words never are; cheaper to test than `idle_if`
     weigh: Weigher | None = None  # estimates the size of the reply; see `weights`
     weigh_least: int = 2  # commands with fewer words are not weighed
     may_wait: bool = False  # it may answer with `Wait`; see `waiting`

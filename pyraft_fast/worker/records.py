@@ -96,7 +96,7 @@ class Command(NamedTuple):
 
     @property
     def copies(self) -> bool:
-        """Whether it reads its sources and stores a new value, rather than changing them in place."""
+        """Whether it reads its sources and stores a new value, changing nothing in place."""
         return {"R", "W"} <= set((self.access or "").split())
 
 
@@ -185,6 +185,8 @@ class Commands(dict[str, Command]):
         level: int = 1,
         access: str | None = None,
         idle: Handler | None = None,
+        idle_if: Callable[[Words], bool] | None = None,
+        idle_least: int | None = None,
         weigh: Weigher | None = None,
         weigh_least: int | None = None,
         may_wait: bool = False,
@@ -197,7 +199,8 @@ class Commands(dict[str, Command]):
         options from `idle` on.
         """
         marks = {
-            "idle": idle, "weigh": weigh, "weigh_least": weigh_least, "give_back": give_back,
+            "idle": idle, "idle_if": idle_if, "idle_least": idle_least,
+            "weigh": weigh, "weigh_least": weigh_least, "give_back": give_back,
             "may_wait": may_wait or give_back is not None or None, "grows": grows,
         }  # fmt: skip
         add = self._add(

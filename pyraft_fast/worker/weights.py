@@ -37,7 +37,8 @@ def element(value: Any) -> int:
 
 def of_old(node: Any, words: Words) -> int:
     """For commands that return their key's string."""
-    return element(node.store.data.get(words[1]))
+    view = node.store.data.view(words[1])
+    return 0 if view is None else int(view.size)
 
 
 def of_old_and_new(node: Any, words: Words) -> int:

@@ -111,10 +111,10 @@ class Asked:
     ids=["coroutine", "async_generator", "generator", "partial", "method"],
 )
 def test_a_function_of_which_a_call_runs_nothing_is_refused(function: Any) -> None:
-    with pytest.raises(TypeError, match=r"handler 'x' is called .* coroutine or a generator"):
+    with pytest.raises(TypeError, match=r"handler 'x' must be .* coroutine or a generator"):
         Worker().handler["x"] = [function, "we", 0, 0]
     for entry in (function, [one, function]):
-        with pytest.raises(TypeError, match="callback 'on_leader' is called"):
+        with pytest.raises(TypeError, match="callback 'on_leader' must be"):
             Worker().handler["on_leader"] = entry
 
 
@@ -128,7 +128,7 @@ def test_an_entry_that_contradicts_itself_is_refused() -> None:
     for flags in ("wa", "ea", "awe"):
         with pytest.raises(TypeError, match="'a' runs on this node alone"):
             Worker().handler["x"] = [one, flags, 0, 0]
-    with pytest.raises(TypeError, match="takes 3 to 1 words"):
+    with pytest.raises(TypeError, match="min 3 above max 1"):
         Worker().handler["x"] = [one, "r", 3, 1]
     worker = Worker()
     worker.handler["x"] = [one, "ra", 3, 0]

@@ -31,6 +31,7 @@ from pyraft_fast.worker.acl.plans import PLANS_MAX, Plan, plan_of
 from pyraft_fast.worker.acl.refusals import refused, refused_at_exec
 from pyraft_fast.worker.acl.user import COMMAND, OPTION, Denial, User
 from pyraft_fast.worker.acl.users import DEFAULT, LEVEL
+from pyraft_fast.worker.admin.cluster import refuse_probe
 from pyraft_fast.worker.commands.once import CARRIED as ONCE_CARRIED
 from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.gate import LOADING_WAIT_SECONDS, Caller, Signature
@@ -58,7 +59,7 @@ class Identity(Caller):
 
 
 class Permissions:
-    """Those of one node. Loop thread only."""
+    """Authenticates and authorizes the clients of one node. Loop thread only."""
 
     def __init__(
         self, front: Front, door: Door, applier: Applier,
@@ -72,12 +73,12 @@ class Permissions:
         self._catalogue = Catalogue(front.host.worker_map[0].table)
         users.on_change, users.on_denied = self._changed, self._denied_to_script
 
-    # Who speaks
+    # Authentication
 
     def identify(self, connection: Connection, words: Words, answer: Callable[[], Any]) -> Any:
-        """What `answer` says, which may raise WrongPass: then it is asked once more.
+        """Return `answer()`. If it raises WrongPass, catch up with the cluster and try once more.
 
-        Another node may have made the user, or given it another password, a moment ago.
+        The user may just have been created, or its password changed, through another node.
         """
         front = self._front
         try:
@@ -112,7 +113,7 @@ class Permissions:
         self.users.denials.note(PASSWORD, TOPLEVEL, name, user, describe(connection))
 
     def become(self, connection: Connection, user: User) -> None:
-        """A client has shown that it is this user."""
+        """Record that a client has authenticated as this user."""
         caller = connection.caller
         caller.user, caller.is_restricted, caller.is_authenticated = user, not user.allows_all, True
         caller.provisional = None if self._front.gate.startup is None else user.encode()
@@ -134,7 +135,7 @@ class Permissions:
             ):
                 self._close(connection)
 
-    # What may be done
+    # Authorization
 
     def check(
         self, connection: Connection, command: Signature, words: Words
@@ -145,6 +146,8 @@ class Permissions:
         if (plan is not None and plan.allows(words)) or not caller.is_authenticated:
             return None
         denial = self._denial(caller.user, words)
+        if denial is None and command.name == "cluster":
+            return refuse_probe(connection.lib_name, caller.user, words)
         if denial is None or (caller.is_queueing and denial.about == OPTION):  # EXEC reports that
             return None
         in_multi = isinstance(connection.transaction, Transaction)
@@ -165,9 +168,10 @@ class Permissions:
         return plans[command.name]
 
     def _denial(self, user: User, words: Words) -> Denial | None:
-        """What of a command a user may not do.
+        """Return why a user may not run a command, or None.
 
-        What carries another command is allowed where that is, and nobody lends a name to others.
+        A wrapper such as RAFT.ONCE is judged by the command inside. Restricted users may name only
+        themselves in RAFT.AS.
         """
         if words[0].lower() == ONCE:
             words = words[ONCE_CARRIED:]
@@ -196,10 +200,10 @@ class Permissions:
         found = connection.rows.find(words[0], row.offset)
         return found or row.failing(refused(Denial(COMMAND, 0, row.name))), words
 
-    # What the log says
+    # Changes from the log
 
     def _changed(self, name: str) -> None:
-        """A user has other rules, or is gone; without a name, any of them."""
+        """Update the connections of a changed or deleted user, or of all if `name` is empty."""
         self._door.users_changed()
         for connection in list(self._front.clients.values()):
             caller = connection.caller
@@ -217,7 +221,7 @@ class Permissions:
                 self._take_away(connection, user)
 
     def _take_away(self, connection: Connection, user: User) -> None:
-        """Whatever a client has that it may not have any more."""
+        """End the subscriptions and the waiting command that a client's new rules forbid."""
         subscriber = subscribing.find(connection)
         names = {} if subscriber is None else subscriber.names
         if not all(
@@ -235,7 +239,7 @@ class Permissions:
         self._front.loop.call_soon(_part, connection)
 
     def _denied_to_script(self, denial: Denial) -> None:
-        """A script was refused something, on all nodes. Its client is at one of them."""
+        """Log a script's refused command, but only on the node that its client is connected to."""
         user, applier = self.users.acting, self._applier
         if user is None or (applier.applying and applier.ops is None):
             return
@@ -245,7 +249,7 @@ class Permissions:
 
 
 def _part(connection: Connection) -> None:
-    """Close a client when it has what is under way, or at once if it waits for something."""
+    """Close a client after its pending replies, or at once if it is in a waiting command."""
     if connection.parked is not None and connection.transport is not None:
         connection.transport.abort()
     else:

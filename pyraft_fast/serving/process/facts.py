@@ -1,7 +1,7 @@
-"""The facts INFO and its relatives show, gathered from what the serving loop already knows.
+"""Gathers the facts for INFO and related commands from what the serving loop already knows.
 
-Nothing here asks or waits: consensus' own facts are those of its last status, at most a second
-old. The keys are documented in `worker.admin.info`.
+Nothing here waits. Facts about consensus come from its last status, which is at most a second old.
+`worker.admin.info` documents the keys.
 """
 
 from __future__ import annotations
@@ -18,18 +18,18 @@ from pyraft_fast.serving.replica.roles import LETTERS, REMOVED
 from pyraft_fast.settings import Settings
 from pyraft_fast.version import VERSION
 
-PROGRESS: Final = ("match", "lag", "contact_ms", "state", "inflight_bytes", "queued_bytes")
+PROGRESS: Final = ("match", "lag", "contact_ms", "state", "inflight_bytes", "queued_bytes", "up")
 
 
 def known_members(service: Service) -> list[Member]:
-    """Everyone in the cluster; a removed node is not, though its log never says so."""
+    """List the members. A removed node leaves itself out, although its own log still lists it."""
     is_out = service.shard.role.role == REMOVED
     nid = service.settings.nid
     return [m for m in service.shard.applier.members.members if not (is_out and m.nid == nid)]
 
 
 def members_of(service: Service) -> list[dict[str, Any]]:
-    """Everyone in the cluster, with what a leader knows of their progress."""
+    """List the members, with their progress if this node leads."""
     peers = {peer.get("nid"): peer for peer in service.status.get("peers", [])}
     listed = []
     for member in known_members(service):
@@ -43,20 +43,20 @@ def members_of(service: Service) -> list[dict[str, Any]]:
 
 
 def _links(settings: Settings) -> str:
-    """What nodes show each other."""
+    """Describe how nodes authenticate each other."""
     shown = ["secret"] if settings.has_secret else []
     return ",".join([*shown, "tls"] if settings.tls_cluster else shown) or "open"
 
 
 def _part_of(role: str, nid: str, members: list[Member]) -> str:
-    """The role that people see: a learner may be one that stays without a vote."""
+    """Return the role to display: a learner that is never promoted is an observer."""
     if role == "learner" and any(m.nid == nid and m.role == "observer" for m in members):
         return "observer"
     return role
 
 
 def _statistics(service: Service) -> dict[str, Any]:
-    """What became of commands and memory; the tallies go on counting."""
+    """Return command and memory statistics. The tallies are live objects."""
     return {
         **service.shard.memory.facts(),
         "tallies": service.shard.rows.tallies,
@@ -65,8 +65,19 @@ def _statistics(service: Service) -> dict[str, Any]:
     }
 
 
+def _snapshots(service: Service) -> dict[str, Any]:
+    writer = service.shard.saving.writer
+    return {
+        "saving": writer.busy,
+        "last_save_ok": not writer.last_error,
+        "last_save_duration_seconds": round(writer.last_seconds) if writer.forks else -1,
+        "forks": writer.forks,
+        "last_fork_us": writer.last_fork_us,
+    }
+
+
 def gather(host: Host, settings: Settings, service: Service | None) -> dict[str, Any]:
-    """One flat dict; without a service only what is known before the start."""
+    """Return one flat dict. Without a service, it has only the facts known before the start."""
     found: dict[str, Any] = {
         "version": VERSION,
         "nid": settings.nid,
@@ -84,7 +95,6 @@ def gather(host: Host, settings: Settings, service: Service | None) -> dict[str,
     if service is None:
         return found
     role, stats, status = service.shard.role, service.front.stats, service.status
-    writer = service.shard.saving.writer
     wal = dict(status.get("wal", {}))
     members = known_members(service)
     found.update(
@@ -105,8 +115,7 @@ def gather(host: Host, settings: Settings, service: Service | None) -> dict[str,
         callbacks_failed=service.shard.callbacks.failures,
         loading=service.front.gate.loading,
         last_save_seconds=service.shard.saving.seconds,
-        saving=writer.busy,
-        last_save_ok=not writer.last_error,
+        **_snapshots(service),
         log_commands=service.shard.applier.commands,
         snapshot_index=service.shard.saving.index,
         role=_part_of(role.role, settings.nid, members),

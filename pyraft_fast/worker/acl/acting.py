@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from pyraft_fast.errors import CommandError, NoPerm
+from pyraft_fast.errors import CommandError, NoPerm, RaftException
 from pyraft_fast.worker.acl import categories
 from pyraft_fast.worker.acl.refusals import refused, refused_in_script
 from pyraft_fast.worker.acl.user import OPTION, Denial, User
@@ -34,16 +34,17 @@ def check(user: User, words: Words) -> None:
         raise refused(denial)
 
 
-def check_in_script(users: Any, words: Words) -> None:
-    """Raise CommandError for a command that the user of a script may not call."""
+def denial_in_script(users: Any, words: Words) -> RaftException | None:
+    """Return the error for a command that the user of the running script may not call."""
     user, facts = users.acting, categories.ours(words)
     denial = user.denial(facts, words)
     if denial is not None:
         users.on_denied(denial)
-        raise refused_in_script(denial)
+        return refused_in_script(denial)
     option = facts.option_for_all(words)
     if option and not user.may_read_all(facts, words):
-        raise refused(Denial(OPTION, 0, option))
+        return refused(Denial(OPTION, 0, option))
+    return None
 
 
 def may_call(user: User | None, words: Words) -> bool:

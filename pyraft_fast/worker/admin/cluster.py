@@ -12,6 +12,8 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Map, Status, Verbatim
+from pyraft_fast.worker.acl.categories import ours
+from pyraft_fast.worker.acl.user import User
 from pyraft_fast.worker.admin.info import Facts, is_down, is_removed, split_addr
 from pyraft_fast.worker.records import Commands
 from pyraft_fast.worker.words import Words, arity_error, integer, option, raw, subcommand_error
@@ -38,14 +40,18 @@ def node_id(nid: str) -> str:
     return hashlib.sha1(raw(str(nid)), usedforsecurity=False).hexdigest()
 
 
-def check_probe(library: str, words: Words) -> None:
-    """Refuse the CLUSTER NODES that StackExchange.Redis sends on connecting, as plain Redis does.
+def refuse_probe(library: str, user: User, words: Words) -> CommandError | None:
+    """Return standalone Redis' error if a reply to CLUSTER NODES would mislead this client.
 
-    Call this for users who may not run CONFIG GET. Unless that client can read `databases`, any
-    reply makes it assume a Redis Cluster, and it then rejects SELECT and most multi-key commands.
+    StackExchange.Redis sends it on connecting. Unless it can also read the number of databases, any
+    reply makes it assume a Redis Cluster, and it then rejects every database but 0.
     """
-    if library.startswith("SE.Redis") and [*map(option, words)] == ["CLUSTER", "NODES"]:
-        raise CommandError("This instance has cluster support disabled")
+    if not library.startswith("SE.Redis") or option(words[1]) != "NODES":
+        return None
+    config = ["config", "get", "databases"]
+    if user.denial(ours(config), config) is None:
+        return None
+    return CommandError("This instance has cluster support disabled")
 
 
 def _members(facts: Facts) -> list[dict[str, Any]]:

@@ -13,9 +13,8 @@ _CODE: Final = "Depends on the code that runs"
 _BY_GROUP: Final = {**each("sorted-set geo stream", _ORDERED), "scripting": _CODE}
 _BY_NAME: Final = {
     **each(
-        "append bitcount bitfield bitop bitpos copy dump lindex linsert lpos lrem lset restore "
-        "restore-asking sdiff sdiffstore setbit setrange sinter sintercard sinterstore sunion "
-        "sunionstore",
+        "bitcount bitop bitpos copy dump lindex linsert lpos lrem lset restore restore-asking "
+        "sdiff sdiffstore sinter sintercard sinterstore sunion sunionstore",
         "At most O(N), where N is the size of the values",
     ),
     **each(

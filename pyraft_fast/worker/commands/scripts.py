@@ -16,16 +16,18 @@ from pyraft_fast.errors import CommandError, NoScript, NotBusy
 from pyraft_fast.limits import SCRIPTS_BYTES_MAX
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.worker import growth
-from pyraft_fast.worker.acl.acting import check_in_script, may_call
+from pyraft_fast.worker.acl.acting import may_call
 from pyraft_fast.worker.commands import publishing
 from pyraft_fast.worker.commands.data_commands import MODULES
 from pyraft_fast.worker.data.databases import run_apart, select
 from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.lua.costs import COMMAND_STEPS_MAX, GROUP_STEPS, PRICES
+from pyraft_fast.worker.gate import Signature
+from pyraft_fast.worker.lua.caller import READER, WRITER, ScriptCaller
+from pyraft_fast.worker.lua.costs import COMMAND_STEPS_MAX, GROUP_STEPS, PADDING, PRICES, size_of
 from pyraft_fast.worker.lua.engine import FLAGS, METERED_LEVEL, Engine, Journal
 from pyraft_fast.worker.lua.repeatable import ScriptScans, check_object, memory_usage
 from pyraft_fast.worker.marks import marks_of
-from pyraft_fast.worker.records import OURS, Command, Commands, level_of
+from pyraft_fast.worker.records import Command, Commands, level_of
 from pyraft_fast.worker.waiting import waits
 from pyraft_fast.worker.words import (
     SURE,
@@ -69,7 +71,7 @@ def _digest(script: str) -> str:
 _sha_of_short: Final = functools.lru_cache(SHORT_MAX)(_digest)
 
 
-class Caller(Journal):
+class ScriptRun(Journal):
     """Runs the commands of one script, for `redis.call`."""
 
     def __init__(self, node: Any, may_write: bool) -> None:
@@ -78,7 +80,11 @@ class Caller(Journal):
         self._store: Store = node.store
         self._may_write = may_write
         users: Any = self._store.databases.users
-        self._users = None if users.acting is None else users  # None: the caller is unrestricted
+        self._user: Any = users.acting  # None if unrestricted
+        self._gate: Any = self._store.databases.gate
+        self._caller: Any = WRITER if may_write else READER
+        if self._user is not None:
+            self._caller = ScriptCaller(may_write, users)
         self._is_heard: bool = self._store.changes.is_heard
         self._scans: dict[int | str, ScriptScans] = {}  # by database
 
@@ -86,15 +92,10 @@ class Caller(Journal):
         """Look up a command. Raises RaftException unless this script may run it."""
         row = ROWS.get(words[0]) or ROWS.get(words[0].lower())
         if row is None or row.level > self._store.level:
-            if words[0].lower() in OURS:
-                raise CommandError("This Redis command is not allowed from script")
-            raise CommandError("Unknown Redis command called from script")
-        if not row.least <= len(words) <= row.most:
-            raise CommandError("Wrong number of args calling Redis command from script")
-        if self._users is not None:
-            check_in_script(self._users, words)
-        if row.writes and not self._may_write:
-            raise CommandError("Write commands are not allowed from read-only scripts.")
+            raise self._gate.admit(self._caller, None, words)
+        verdict = self._gate.admit(self._caller, row.signature, words)
+        if verdict is not None:
+            raise verdict
         if row.pages and self._may_write and not self.is_metered:
             raise CommandError(
                 f"{row.name.upper()} gives other pages on other nodes: only EVAL_RO and EVALSHA_RO "
@@ -108,6 +109,11 @@ class Caller(Journal):
         """Run a command and note its cost in `steps`. Raises RaftException."""
         row = self._admit(words)
         self.steps = row.steps
+        if row.pads and self.is_metered:
+            before = size_of(self._node, words[1])
+            reply = self._run(row, words)
+            self._charge(size_of(self._node, words[1]) - before)
+            return reply
         if row.price is None or not self.is_metered:
             return self._run(row, words)
         try:
@@ -142,7 +148,7 @@ class Caller(Journal):
 
     def may_call(self, words: list[str]) -> bool:
         """See `Journal`."""
-        return may_call(None if self._users is None else self._users.acting, words)
+        return may_call(self._user, words)
 
     def end(self) -> None:
         """See `Journal`."""
@@ -186,16 +192,17 @@ def _at_once(command: Command) -> list[Any]:
 
 
 class Row:
-    """A command that scripts may call; `least` and `most` count words, the name included."""
+    """A command that scripts may call."""
 
     def __init__(self, name: str, entry: list[Any]) -> None:
         self.name = name
         self.function: Handler = entry[0]
-        self.writes = "r" not in entry[1]
-        self.least: int = entry[2] + 1
-        self.most: int = entry[3] + 1 if entry[3] > 0 else SURE
+        self.signature: Any = Signature(name, entry[2] + 1, entry[3] + 1 if entry[3] > 0 else SURE)
+        self.signature.read = "r" in entry[1]
+        self.signature.write = not self.signature.read
         self.level = METERED_LEVEL if name == "memory" else level_of(name)
         self.steps = GROUP_STEPS.get(DATA[name].group, 0) if name in DATA else 0
+        self.pads = name in PADDING
         self.price = PRICES.get(name)
         self.pages = name in DATA and DATA[name].pages
         self.selects = name == "select"
@@ -211,7 +218,7 @@ _ENTRIES: Final[dict[str, list[Any]]] = {
     "time": [_do_time, "r", 0, 0],
     "publish": [_publish(publishing.do_publish), "we", 2, 2],
     "spublish": [_publish(publishing.do_spublish), "we", 2, 2],
-    "select": [lambda node, words: Status("OK"), "r", 1, 1],  # see `Caller`
+    "select": [lambda node, words: Status("OK"), "r", 1, 1],  # see `ScriptRun`
 }
 ROWS: Final = {name: Row(name, entry) for name, entry in _ENTRIES.items()}
 ROWS.update({name.upper(): row for name, row in ROWS.items()})  # as most scripts write them
@@ -258,7 +265,7 @@ def run(
         raise CommandError("Number of keys can't be negative")
     keys = [str(words[at]) for at in range(3, 3 + count)]
     arguments = [str(words[at]) for at in range(3 + count, len(words))]
-    caller, name = Caller(node, may_write), function or sha
+    caller, name = ScriptRun(node, may_write), function or sha
     # A pipeline or transaction can put one endless script into a log entry thousands of times.
     # Only the first runs. Read-only scripts take no part, since they may run on one node alone.
     is_logged = may_write and caller.is_metered

@@ -11,22 +11,25 @@ a price needs a new agreement level.
 from __future__ import annotations
 
 from collections.abc import Callable, Sized
+from contextlib import suppress
 from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import SCRIPT_STEPS_MAX
 from pyraft_fast.worker.acl.categories import each
-from pyraft_fast.worker.commands.strings import do_strlen, is_string
+from pyraft_fast.worker.commands.strings import find_string
 from pyraft_fast.worker.data.scans import SMALL
 from pyraft_fast.worker.records import OURS
 from pyraft_fast.worker.types import Stream
-from pyraft_fast.worker.words import Words, option, read_scan
+from pyraft_fast.worker.words import Words, integer, option, read_scan
 
 Price = Callable[[Any, Words, Any], int]  # of the node, the command, and its reply or None
 
 COMMAND_STEPS_MAX: Final = SCRIPT_STEPS_MAX // 3  # one estimate alone never ends a script
 BYTES_PER_UNIT: Final = 64  # a string counts as one element for every 64 bytes
 STREAM_ENTRY_UNITS: Final = 8  # an entry counts as this many elements
+# These pad a string up to any offset, and cost a step for each unit by which it grows.
+PADDING: Final = frozenset({"bitfield", "setbit", "setrange"})
 # The fixed part, for groups whose commands take much longer than a GET.
 GROUP_STEPS: Final = {"sorted-set": 30, "stream": 50, "bitmap": 80, "tree": 100, "geo": 500}
 
@@ -37,13 +40,23 @@ def _sizes(node: Any, words: Words) -> list[int]:
         keys = OURS[words[0].lower()].keys.of(words)
     except CommandError:
         return [0]
-    return [_size(node, key) for key in keys] or [0]
+    return [size_of(node, key) for key in keys] or [0]
 
 
-def _size(node: Any, key: str) -> int:
+def string_bytes(node: Any, key: str) -> int | None:
+    """The length of the string at a key, without decoding it. None if it holds no string."""
+    kind = node.store.kind(key)
+    if kind is None or not issubclass(kind, (str, bytes, int, float)):
+        return None
+    return find_string(node.store, key).size
+
+
+def size_of(node: Any, key: str) -> int:
+    """The number of elements at a key."""
+    length = string_bytes(node, key)
+    if length is not None:
+        return length // BYTES_PER_UNIT
     value = node.store.find(key)
-    if value is not None and is_string(value):
-        return int(do_strlen(node, ["strlen", key])) // BYTES_PER_UNIT
     if isinstance(value, Stream):
         return STREAM_ENTRY_UNITS * len(value)
     return len(value) if isinstance(value, Sized) else 0
@@ -70,7 +83,7 @@ def _difference(node: Any, words: Words, reply: Any) -> int:
 def _search(node: Any, words: Words, reply: Any) -> int:
     """A miss reads the whole list. A hit is cheaper, since queues find their jobs near an end."""
     is_miss = reply in (None, -1, []) or (reply == 0 and words[0].lower() == "lrem")
-    return _size(node, words[1]) // (1 if is_miss else 4)
+    return size_of(node, words[1]) // (1 if is_miss else 4)
 
 
 def _pending(node: Any, words: Words, reply: Any) -> int:
@@ -82,11 +95,20 @@ def _pending(node: Any, words: Words, reply: Any) -> int:
 
 
 def _stored(node: Any, words: Words, reply: Any) -> int:
-    return 32 * _size(node, words[1])
+    return 32 * size_of(node, words[1])
 
 
-def _string_copy(node: Any, words: Words, reply: Any) -> int:
-    return _size(node, words[1]) // 4
+def _bit_range(node: Any, words: Words, reply: Any) -> int:
+    size = size_of(node, words[1])
+    bounds = words[2:4] if words[0].lower() == "bitcount" else words[3:5]
+    with suppress(CommandError):
+        if len(bounds) == 2 and (integer(bounds[0]) < 0) == (integer(bounds[1]) < 0):
+            size = min(size, abs(integer(bounds[1]) - integer(bounds[0])) // BYTES_PER_UNIT)
+    return 12 * size
+
+
+def _random_pick(node: Any, words: Words, reply: Any) -> int:
+    return (size_of(node, words[1]) if len(words) > 1 else len(node.store.data)) // 32
 
 
 def _area(node: Any, words: Words, reply: Any) -> int:
@@ -95,7 +117,7 @@ def _area(node: Any, words: Words, reply: Any) -> int:
 
 
 def _subsequence(node: Any, words: Words, reply: Any) -> int:
-    return 200 * (_size(node, words[1]) + 4) * (_size(node, words[2]) + 4)
+    return 200 * (size_of(node, words[1]) + 4) * (size_of(node, words[2]) + 4)
 
 
 def _keyspace(node: Any, words: Words, reply: Any) -> int:
@@ -105,7 +127,7 @@ def _keyspace(node: Any, words: Words, reply: Any) -> int:
 def _page(node: Any, words: Words, reply: Any) -> int:
     """A page of SCAN or its relatives, of which MATCH may have hidden most."""
     is_keyspace = words[0].lower() == "scan"
-    size = len(node.store.data) if is_keyspace else _size(node, words[1])
+    size = len(node.store.data) if is_keyspace else size_of(node, words[1])
     if reply is not None and size > SMALL:
         size = min(size, read_scan(words, 2 if is_keyspace else 3, is_keyspace)[1])
     return 200 + 12 * size
@@ -113,16 +135,17 @@ def _page(node: Any, words: Words, reply: Any) -> int:
 
 PRICES: Final[dict[str, Price]] = {
     **each("copy sunion sunionstore", _all_elements(4)),
-    **each("bitcount bitpos bitop", _all_elements(12)),
+    **each("bitcount bitpos", _bit_range),
+    "bitop": _all_elements(12),
     **each("dump restore restore-asking sort sort_ro zunion zunionstore", _all_elements(40)),
     **each("sinter sintercard sinterstore zinter zintercard zinterstore", _intersection),
     **each("sdiff sdiffstore zdiff zdiffstore", _difference),
     **each("linsert lpos lrem", _search),
-    **each("append bitfield setbit setrange", _string_copy),
+    **each("hrandfield randomkey", _random_pick),
     **each("georadius georadius_ro georadiusbymember georadiusbymember_ro", _area),
     **each("geosearch geosearchstore", _area),
     **each("incrbyfloat hincrbyfloat", _each_argument(500)),
-    "pfadd": _each_argument(150),
+    "pfadd": _each_argument(300),
     "xpending": _pending,
     **each("pfcount pfmerge", _each_argument(20_000)),
     **each("scan hscan sscan zscan", _page),

@@ -13,8 +13,8 @@ from typing import Any, Final
 
 from pyraft_fast._elements import HashOrder
 from pyraft_fast.errors import CommandError
-from pyraft_fast.worker.commands.strings import do_strlen, is_string
 from pyraft_fast.worker.data.scans import HASHES, Scans
+from pyraft_fast.worker.lua.costs import string_bytes
 from pyraft_fast.worker.types import SortedSet, Stream
 from pyraft_fast.worker.words import (
     Handler,
@@ -77,11 +77,11 @@ def memory_usage(node: Any, words: Words) -> int | None:
         if option(words[at]) != "SAMPLES" or at + 1 == len(words):
             raise syntax_error()
         positive(words[at + 1], "syntax error")
-    value = node.store.find(words[2])
-    if value is None:
+    key = words[2]
+    if node.store.kind(key) is None:
         return None
-    size = do_strlen(node, ["strlen", words[2]]) if is_string(value) else _elements_bytes(value)
-    return _text_bytes(words[2]) + int(size)
+    size = string_bytes(node, key)
+    return _text_bytes(key) + (_elements_bytes(node.store.find(key)) if size is None else size)
 
 
 def _elements_bytes(value: Any) -> int:

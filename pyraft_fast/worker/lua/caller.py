@@ -1,0 +1,39 @@
+"""A script as the gate sees it."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pyraft_fast.errors import CommandError, RaftException
+from pyraft_fast.worker.acl.acting import denial_in_script
+from pyraft_fast.worker.acl.users import Users
+from pyraft_fast.worker.gate import Caller, Signature
+from pyraft_fast.worker.records import OURS
+from pyraft_fast.worker.words import Words
+
+
+class ScriptCaller(Caller):
+    """The sender of `redis.call`. Pass `users` if a restricted user is running the script."""
+
+    def __init__(self, may_write: bool, users: Users | None = None) -> None:
+        super().__init__(is_nested=True)
+        self.is_restricted = users is not None or not may_write
+        self._may_write = may_write
+        self._users = users
+
+    def malformed(self, command: Signature | None, words: Words) -> RaftException:
+        if command is not None:
+            return CommandError("Wrong number of args calling Redis command from script")
+        if words[0].lower() in OURS:
+            return CommandError("This Redis command is not allowed from script")
+        return CommandError("Unknown Redis command called from script")
+
+    def denial(self, command: Signature, words: Words) -> RaftException | None:
+        error = None if self._users is None else denial_in_script(self._users, words)
+        if error is None and command.write and not self._may_write:
+            return CommandError("Write commands are not allowed from read-only scripts.")
+        return error
+
+
+WRITER: Final = ScriptCaller(may_write=True)
+READER: Final = ScriptCaller(may_write=False)
