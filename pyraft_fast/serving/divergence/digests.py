@@ -1,13 +1,12 @@
-"""Judges whether this node's data are those of the majority, from what nodes tell of digests.
+"""Decides from the other nodes' digests whether this node still has the majority's data.
 
-It decides nothing but that: no I/O, no clock, no handlers. Every node judges for itself. Each
-voter is, as far as is known here, in agreement with this node, different from it, or unheard of.
-A node must stop when those that are not different are no majority of the voters any more: then
-either a majority knows better, or nobody does, and serving on would give wrong data.
+There is no I/O or clock here, and every node decides for itself. Each voter agrees with us,
+differs, or has not been heard. We must stop once the voters that do not differ are no longer a
+majority: either a majority has other data, or there is no majority for any data.
 
-What is heard may be late, early, repeated or missing. Digests of entries that are not applied
-yet wait here, bounded; what is too old to be compared is ignored. A difference stays until the
-sums of both nodes agree from the same beginning (the other was set up anew) or it leaves.
+Reports can be late, early, repeated or lost. A bounded number of digests for entries that we have
+not applied yet wait here, and those too old to compare are ignored. A difference is remembered
+until the other node leaves, or is rebuilt so that our sums agree from the same starting index.
 """
 
 from __future__ import annotations
@@ -29,8 +28,8 @@ from pyraft_fast.serving.divergence.running_digest import (
     Track,
 )
 
-VERSION: Final = 1  # of the digests and of how they are told; others are not compared
-PAIRS_MAX: Final = 512  # digests told at once
+VERSION: Final = 1  # of digests and their encoding; other versions are ignored
+PAIRS_MAX: Final = 512  # digests per message
 WAITING_MAX: Final = 64  # sums of a node that is ahead
 REPORT: Final = 0
 ASK: Final = 1
@@ -39,7 +38,7 @@ NEVER: Final = (1 << 63) - 1
 
 
 class Report(NamedTuple):
-    """What a node tells: how far it is, its sums there, and digests of its last entries."""
+    """A node's applied index, its sums at that index, and its latest digests."""
 
     mode: str
     index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
@@ -49,7 +48,7 @@ class Report(NamedTuple):
 
 
 class Ask(NamedTuple):
-    """Digests of these entries are wanted; of a single one also its commands'."""
+    """A request for the digests of a range of entries, or of one entry and its commands."""
 
     low: int
     high: int
@@ -118,7 +117,7 @@ def _pairs(value: object) -> list[tuple[int, int]]:
 
 
 class Peer:
-    """Another node, as far as digests tell."""
+    """What digests tell us about another node."""
 
     __slots__ = ("_bases", "agreed", "differs", "early", "exact", "mode", "waiting")
 
@@ -126,14 +125,14 @@ class Peer:
         self.mode = ""  # unheard of
         self.agreed = 0  # the newest index at which its data were this node's
         self.differs = 0  # the first index at which they were known not to be; 0: never
-        self.exact = False  # that very entry had another digest there
+        self.exact = False  # `differs` is exactly the entry with a different digest
         self.early: dict[int, int] = {}  # digests of entries that are not applied here yet
         self.waiting: list[Report] = []  # sums at such indexes
         # Differences of sums that began at different places: (over all entries, begins) -> words
         self._bases: dict[tuple[bool, int, int], int] = {}
 
     def same_sums(self, mine: Sum, theirs: Sum, every: bool) -> tuple[bool, bool]:
-        """(whether the sums agree, whether that speaks for all of the past)."""
+        """Whether the sums agree, and whether they cover the same entries."""
         apart = (mine.total - theirs.total) & WORD
         if mine.since == theirs.since:
             return apart == 0, True
@@ -143,14 +142,17 @@ class Peer:
         return base == apart, False
 
     def differ(self, index: int, exact: bool) -> None:
-        """Take note of a difference; the first one counts, an exact one more."""
+        """Record a difference. An exact index replaces an inexact or later one."""
         if not self.differs or (exact and not self.exact) or (exact and index < self.differs):
             self.differs, self.exact = index, exact
 
 
 class Verdict(NamedTuple):
-    """This node must stop: the first entry known to differ (`exact`) or the first index at which
-    a difference showed, behind `agreed`; `others` are those whose data differ."""
+    """Why this node must stop.
+
+    `index` is the first entry known to differ if `exact`, and otherwise the first index after
+    `agreed` at which the sums differed. `others` are the nodes that differ from us.
+    """
 
     index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
     exact: bool
@@ -168,8 +170,8 @@ class Judge:
         self._peers: dict[str, Peer] = {}
         self._incarnations: dict[str, int] = {}
         self._voters: list[str] = []
-        self.waits = False  # something was heard of entries that are not applied here yet
-        # Some node holds its answers until others have told of every entry.
+        self.waits = False  # we hold reports about entries not yet applied here
+        # Some node holds back replies until the others have reported every entry.
         self.is_asked_for_all = track.mode == ALL
 
     def members(self, members: Iterable[tuple[str, int, bool]]) -> None:
@@ -194,7 +196,7 @@ class Judge:
         return not self._incarnations
 
     def heard(self, nid: str, report: Report) -> None:
-        """Another node told of its digests. Who is no member is not heard."""
+        """Process another node's report. Reports from non-members are ignored."""
         if nid not in self._incarnations or not self._track.every:
             return
         peer = self._peers.get(nid)
@@ -216,7 +218,7 @@ class Judge:
         self._look()
 
     def applied(self) -> None:
-        """Entries were applied here: compare what others had told of them before."""
+        """Compare newly applied entries with the reports that arrived early."""
         index = self._track.index
         for peer in self._peers.values():
             for at in list(takewhile(lambda at: at <= index, peer.early)):
@@ -248,7 +250,7 @@ class Judge:
             if whole and report.index > peer.differs:
                 peer.differs, peer.exact = 0, False
 
-    # What follows
+    # Conclusions
 
     def verdict(self) -> Verdict | None:
         """Why this node must stop, if it must."""
@@ -266,7 +268,7 @@ class Judge:
         )
 
     def differing(self) -> dict[str, Peer]:
-        """The nodes whose data are known to be others than this node's."""
+        """The nodes whose data are known to differ from ours."""
         return {nid: peer for nid, peer in self._peers.items() if peer.differs}
 
     def agreed(self) -> int:
@@ -291,7 +293,7 @@ class Judge:
         return NEVER if peer.mode == OFF else peer.agreed
 
     def report(self) -> Report:
-        """What this node tells of itself."""
+        """Build this node's report."""
         track = self._track
         pairs = track.take_fresh(PAIRS_MAX)
         return Report(track.mode, track.index, track.sampled, track.all, pairs)

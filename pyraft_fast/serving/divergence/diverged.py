@@ -1,8 +1,8 @@
-"""The mark of a node that was stopped because its data were wrong: it must not serve them again.
+"""The marker file that keeps a diverged node from serving its data again.
 
-The running sums would show most of it after a restart, but not what lies between two sampled
-entries, and only after a while. So the node leaves a file that says why, and does not start as
-long as the file is there.
+After a restart, the running sums would reveal the difference only after a while, and would miss
+anything between sampled entries. So the node writes the reason to a file, and refuses to start
+while that file exists.
 """
 
 from __future__ import annotations

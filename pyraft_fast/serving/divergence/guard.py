@@ -1,9 +1,8 @@
-"""The divergence guard: tells other nodes this one's digests, and stops it when it is wrong.
+"""Exchanges digests with the other nodes, and stops this node if its data have diverged.
 
-It ties the running digest (`track`) and the judgement (`digests`) to the serving loop. When this
-node's data are not the majority's it serves nothing from that moment on, asks those who differ
-which command made the difference, waits for the answer for at most HALT_SECONDS, and fails the
-node with a text that names entry and handler. Files are kept.
+It connects `running_digest` and `digests` to the serving loop. A diverged node stops serving at
+once, and asks the others which command made the difference. After HALT_SECONDS it fails with a
+message that names the entry and the handler. Its files are kept.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ NAMES_SHOWN: Final = 10
 CURE: Final = (
     "A handler must not use the clock, random or the order of a set (node.now(), node.random and "
     "sorted() are there for that), and all nodes must run the same handlers. The files of this "
-    "node are kept; when the handler is mended, delete them and start the node again: it gets "
+    "node are kept; when the handler is fixed, delete them and start the node again: it gets "
     "its data from the others"
 )
 
@@ -90,9 +89,9 @@ class Guard:
         self._changed()
 
     def turn(self) -> bool:
-        """Entries were applied: compare, tell, and judge, before any answer leaves.
+        """Compare and report newly applied entries, before any reply is sent.
 
-        False when nothing may leave any more.
+        Returns False if the node must not send replies any more.
         """
         track = self.track
         if track.every and track.index != self._judged and not self.halted:
@@ -108,11 +107,11 @@ class Guard:
         return not self.halted
 
     def _is_due(self) -> bool:
-        """Where no answer waits for it, what others are told may gather for a moment."""
+        """Whether to report now. Reports are batched unless replies are waiting for them."""
         return self.holder is not None or self._loop.time() - self._told >= TELL_SECONDS
 
     def tick(self) -> None:
-        """About a second passed: say again how far this node is, since notes may be lost."""
+        """Repeat our report about once a second, since notes can be lost."""
         if not self.halted:
             self._tell()
 
@@ -124,7 +123,7 @@ class Guard:
             self._owner.send_note("", encode(self.judge.report()))
 
     def heard(self, nid: str, data: bytes) -> None:
-        """A note of another node came."""
+        """Handle a note from another node."""
         try:
             note = decode(data)
         except ProtocolError as error:
@@ -140,7 +139,7 @@ class Guard:
             self._answered(note)
 
     def _changed(self) -> None:
-        """Something new is known: go on, warn, or halt."""
+        """Act on new information: release replies, warn, or halt."""
         if self.track.mode == ALL:
             self.agreed = self.judge.agreed()
         differing = self.judge.differing()
@@ -156,12 +155,12 @@ class Guard:
             self.holder.release()
 
     def stop(self) -> None:
-        """The node stops: an answer that nobody has confirmed by now never leaves."""
+        """Drop all unconfirmed replies, because the node is stopping."""
         if self.holder is not None:
             self.holder.drop()
 
     def sweep(self, now: float) -> bool:
-        """Give up answers that were on hold too long; whether some still are."""
+        """Drop replies that were held too long. Returns whether any are still held."""
         if self.holder is None:
             return False
         self.holder.sweep(now)
@@ -186,7 +185,7 @@ class Guard:
         try:
             mark_diverged(self._folder, self._host.nid, text)
         except OSError as error:  # the sums in the next snapshot still show it
-            self._host.log_error(f"the mark of that cannot be written: {error.strerror}")
+            self._host.log_error(f"cannot write the divergence marker: {error.strerror}")
         low = verdict.index if verdict.exact else verdict.agreed + 1
         self._ask(low, verdict.index)
         self._loop.call_later(HALT_SECONDS, self._stop)

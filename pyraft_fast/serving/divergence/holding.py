@@ -1,9 +1,8 @@
-"""Answers on hold: in digest mode `all` they leave when a majority agrees on what they came from.
+"""In digest mode `all`, holds back replies until a majority confirms the data behind them.
 
-An answer is due at the entry that was applied last when it was made. It leaves, in order, once
-a majority of the voters is known to have the same data up to there. One that nobody confirms in
-time never leaves: what it says may be wrong, so its connection is closed, which tells a client
-as much as UNCERTAIN does.
+Each reply is tagged with the applied index at the time it was made. Replies are sent in order, once
+a majority of voters agrees up to that index. A reply that is not confirmed in time may be wrong, so
+its connection is closed instead, which means the same to a client as UNCERTAIN.
 """
 
 from __future__ import annotations
@@ -24,13 +23,13 @@ LAPSED: Final = (
 
 
 class Receiver(Protocol):
-    """Whoever an answer is for."""
+    """The recipient of a held reply."""
 
     def release(self, answer: Any) -> None:
-        """The answer may leave."""
+        """Send the reply."""
 
     def lapse(self, error: Uncertain) -> None:
-        """It never may."""
+        """The reply will never be sent."""
 
 
 class Held(NamedTuple):
@@ -83,7 +82,7 @@ class Holder:
         return True
 
     def release(self) -> None:
-        """Let go what is agreed on by now."""
+        """Send the replies that are now confirmed."""
         held = self._held
         if not held:
             return
@@ -94,7 +93,7 @@ class Holder:
             first.receiver.release(first.answer)
 
     def sweep(self, now: float) -> None:
-        """Give up what has waited too long."""
+        """Drop the replies that have waited too long."""
         while self._held and self._held[0].deadline <= now:
             self._lapse_first()
 

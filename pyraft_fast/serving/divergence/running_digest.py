@@ -1,13 +1,12 @@
-"""The running digest of this node: what its handlers changed, entry by entry.
+"""This node's running digest of what its handlers changed, entry by entry.
 
-It decides which entries are digested and keeps, for a bounded stretch of the past, the digest of
-each, of each of its commands, and the sums up to there. It refuses to know other nodes. Nothing
-here changes data or raises into a handler.
+It chooses the entries to digest. For a bounded number of them it keeps the entry's digest, the
+digests of its commands, and the sums so far. It knows nothing of other nodes, never changes data,
+and never raises into a handler.
 
-A sum is a chain in which order is carried by the index: it adds up mix(index, digest) of every
-digested entry, modulo 2**64. So two nodes whose sums began at different places can be compared
-too, from the first index on that both know: the difference of their sums must stay what it was.
-There is one sum over every 16th entry, kept in both modes, and one over all, in mode `all`.
+A sum adds up mix(index, digest) of each digested entry, modulo 2**64. Two sums that started at
+different indexes can still be compared, because their difference must stay constant. One sum covers
+every 16th entry and is kept in both modes. Mode `all` also keeps one over every entry.
 """
 
 from __future__ import annotations
@@ -24,23 +23,23 @@ OFF: Final = "off"
 SAMPLED: Final = "sampled"
 ALL: Final = "all"
 MODES: Final = (OFF, SAMPLED, ALL)
-SAMPLE_EVERY: Final = 16  # entries; what costs less than 2 % of the serving side's CPU
+SAMPLE_EVERY: Final = 16  # entries; this costs less than 2 % of the serving side's CPU
 ENTRIES_MAX: Final = 4096  # digests that are kept
 COMMANDS_MAX: Final = 64 * 1024  # digests of commands that are kept
 WORD: Final = (1 << 64) - 1
 
 
 class Sum(NamedTuple):
-    """A running sum over the entries behind `since`; `since` 0 is the beginning of the log."""
+    """A running sum over the entries after index `since`."""
 
     since: int
     total: int
 
 
 class Digested(NamedTuple):
-    """One digested entry, and the sums with it; `every` is None but in mode `all`.
+    """A digested entry and the sums up to it. `every` is None except in mode `all`.
 
-    Of the entry that a snapshot ends with the digest is None: only the sums are known.
+    For the last entry of a snapshot only the sums are known, and `digest` is None.
     """
 
     index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
@@ -57,10 +56,10 @@ class Details(NamedTuple):
 
 
 class Track:
-    """Digests of this node's entries. One thread.
+    """The digests of this node's entries. Not thread-safe.
 
-    `every` says which indexes are digested: its multiples, none when it is 0. `begin` and `end`
-    enclose the application of each.
+    Indexes that are multiples of `every` are digested, or none if it is 0. Call `begin` and `end`
+    around applying such an entry.
     """
 
     def __init__(self, mode: str, store: Store) -> None:
@@ -74,8 +73,8 @@ class Track:
         self._store = store
         self._known: dict[int, tuple[int | None, int, int]] = {}  # digest, totals
         self._order: deque[int] = deque()
-        # Names and digests. These in one piece: thousands of numbers, each an object of its own,
-        # would lie scattered among the data, and keep its memory when that is gone.
+        # Command names and digests. The digests are in an array: thousands of int objects would be
+        # scattered among the data, and would pin its memory after it is deleted.
         self._details: dict[int, tuple[list[str], array[int]]] = {}
         self._details_order: deque[int] = deque()
         self._commands = 0  # in `_details`
@@ -130,11 +129,11 @@ class Track:
 
     @property
     def all(self) -> Sum | None:
-        """The sum over all entries; None but in mode `all`."""
+        """The sum over all entries, or None except in mode `all`."""
         return Sum(self._all_since, self._all_total) if self.mode == ALL else None
 
     def take_fresh(self, most: int) -> list[tuple[int, int]]:
-        """What others have not been told, the newest `most` of it."""
+        """Take the unreported digests, keeping only the newest `most`."""
         fresh, self.fresh = self.fresh, []
         return fresh[-most:]
 
