@@ -1,7 +1,7 @@
-"""Strings as bits: single bits, counts, operations on whole strings, and integers of any width.
+"""Bitmap commands: single bits, counts, bitwise operations, and integers of any width.
 
-Bit 0 is the highest of the first byte. What these commands write is kept as `bytes`: to decode a
-bitmap and to encode it again would cost far more than the change of a bit.
+Bit 0 is the highest bit of the first byte. These commands store `bytes`, because decoding and
+re-encoding a bitmap would cost far more than changing a bit.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ _NOT_BIT: Final = "bit is not an integer or out of range"
 _NOT_TYPE: Final = (
     "Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is."
 )
-_COUNTED_AT: Final = 2  # where the range of BITCOUNT begins
-_FIELD_BYTES_MAX: Final = 9  # that 64 bits may touch
+_COUNTED_AT: Final = 2  # the index of the first word of BITCOUNT's range
+_FIELD_BYTES_MAX: Final = 9  # an unaligned 64-bit field spans this many
 _SEARCH_BITS: Final = 1 << 15  # BITPOS looks at this many at a time
 _INVERTED: Final = bytes(255 - byte for byte in range(256))
 
@@ -37,7 +37,7 @@ def bytes_of(value: Any) -> bytes:
 
 
 def _bit_offset(word: Any, width: int = 0) -> int:
-    """Where a bit is; `#3` is the fourth integer of `width` bits, if there is a width."""
+    """Parse a bit offset. Given a `width`, `#3` means the fourth integer of that many bits."""
     is_place = width > 0 and str(word).startswith("#")
     offset = integer(word[1:] if is_place else word, _NOT_OFFSET)
     offset *= width if is_place else 1
@@ -77,14 +77,14 @@ def do_getbit(node: Any, words: Words) -> int:
 
 
 class _Span(NamedTuple):
-    """Bits from `start` to before `stop`."""
+    """The bits from `start` up to, but not including, `stop`."""
 
     start: int
     stop: int
 
 
 def _span(words: Words, at: int, size: int) -> _Span:
-    """The range that begins at word `at`, of a string of `size` bytes: start, end, unit."""
+    """Parse start, end and unit, beginning at word `at`, for a string of `size` bytes."""
     unit = 8
     first = integer(words[at])
     if len(words) > at + 2:
@@ -95,7 +95,7 @@ def _span(words: Words, at: int, size: int) -> _Span:
     total = size * 8 // unit
     last = integer(words[at + 1]) if len(words) > at + 1 else total - 1
     if at == _COUNTED_AT and first < 0 and last < 0 and first > last:
-        return _Span(0, 0)  # where BITPOS still looks at the first byte
+        return _Span(0, 0)  # BITPOS differs: it still looks at the first byte
     first = max(0, first + total) if first < 0 else first
     last = max(0, last + total) if last < 0 else last
     last = min(last, total - 1)
@@ -120,7 +120,7 @@ def do_bitcount(node: Any, words: Words) -> int:
     return _number(data, span).bit_count()
 
 
-@COMMANDS.read("BITPOS key bit [start] [end] [BYTE|BIT]", "2.8.7", "Finds the first bit like it.")
+@COMMANDS.read("BITPOS key bit [start] [end] [BYTE|BIT]", "2.8.7", "Finds the first 0 or 1 bit.")
 def do_bitpos(node: Any, words: Words) -> int:
     bit = integer(words[2])
     if bit not in (0, 1):
@@ -138,11 +138,11 @@ def do_bitpos(node: Any, words: Words) -> int:
             wanted ^= (1 << (stop - start)) - 1
         if wanted:
             return stop - wanted.bit_length()
-    return -1 if bit or len(words) > 4 else span.stop  # behind the end there are zeros
+    return -1 if bit or len(words) > 4 else span.stop  # a string is followed by zeros
 
 
 def _xor_keys(keys: Words) -> list[Any]:
-    """Those that do not cancel themselves out."""
+    """The keys named an odd number of times; the others cancel out."""
     odd: dict[Any, bool] = {}
     for key in keys:
         odd[key] = not odd.get(key, False)
@@ -152,7 +152,7 @@ def _xor_keys(keys: Words) -> list[Any]:
 @COMMANDS.write(
     "BITOP <AND|OR|XOR|NOT> destination key ...",
     "2.6.0",
-    "Stores an operation on the bits of strings.",
+    "Stores the result of a bitwise operation on strings.",
     keys=Keys(2, -1, 1),
     level=2,
     access="W R",
@@ -179,7 +179,7 @@ def do_bitop(node: Any, words: Words) -> int:
 
 
 def _combined(name: str, sources: list[bytes]) -> int:
-    """From the shortest to the longest, so that the work is in proportion to their bytes."""
+    """Combine the strings shortest first, so the work is proportional to their total size."""
     sources.sort(key=len)
     total = int.from_bytes(sources[0], "little") if sources else 0
     for source in sources[1:]:
@@ -235,7 +235,7 @@ def _read_steps(words: Words) -> list[_Step]:
 
 
 def _get(data: StringView, step: _Step) -> int:
-    """The integer that a step is about; what lies behind the end is zero."""
+    """Read a step's integer. Bits past the end of the string are zero."""
     first = step.offset >> 3
     part = data.part(first, first + _FIELD_BYTES_MAX).ljust(_FIELD_BYTES_MAX, b"\0")
     shift = 8 * _FIELD_BYTES_MAX - (step.offset & 7) - step.width
@@ -244,7 +244,7 @@ def _get(data: StringView, step: _Step) -> int:
 
 
 def _set(store: Store, key: Key, step: _Step, value: int) -> None:
-    """Put an integer where there is room for it."""
+    """Write a step's integer. The string must already be long enough."""
     first, last = step.offset >> 3, (step.offset + step.width - 1) >> 3
     shift = -(step.offset + step.width) & 7
     mask = (1 << step.width) - 1
@@ -254,7 +254,7 @@ def _set(store: Store, key: Key, step: _Step, value: int) -> None:
 
 
 def _fitted(step: _Step, value: int) -> int | None:
-    """What of `value` goes into the width of a step; None if it fails."""
+    """Fit `value` into the step's width by its overflow rule; None if that rule is FAIL."""
     low = -(1 << (step.width - 1)) if step.signed else 0
     high = low + (1 << step.width) - 1
     if low <= value <= high:
@@ -267,13 +267,13 @@ def _fitted(step: _Step, value: int) -> int | None:
 
 
 def _change(store: Store, key: Key, step: _Step) -> int | None:
-    """Do a step and return its answer."""
+    """Run a step and return its reply."""
     old = _get(find_string(store, key), step)
     if step.name == "GET":
         return old
     wanted = step.value + (old if step.name == "INCRBY" else 0)
     if step.name == "SET" and not step.signed:
-        wanted %= 1 << 64  # -1 is the highest there is
+        wanted %= 1 << 64  # -1 means the largest value
     value = _fitted(step, wanted)
     if value is None:
         return None
@@ -282,7 +282,7 @@ def _change(store: Store, key: Key, step: _Step) -> int | None:
 
 
 def _only_reads(node: Any, words: Words) -> Any:
-    """BITFIELD with GET alone changes nothing."""
+    """Answer a BITFIELD that only has GETs, since it changes nothing."""
     steps = _read_steps(words)
     if any(step.name != "GET" for step in steps):
         return NotImplemented

@@ -1,4 +1,4 @@
-"""Every module of this folder with commands that work on keys; what scripts may call."""
+"""The modules whose commands work on keys. Scripts may call these commands."""
 
 from __future__ import annotations
 

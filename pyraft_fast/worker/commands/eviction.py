@@ -1,8 +1,8 @@
-"""RAFT.EVICT removes keys for want of memory, and the rules by which they are chosen.
+"""RAFT.EVICT, which removes keys to free memory, and the policies that choose those keys.
 
-The leader chooses (`serving.replica.evicting`) and names them in the log, so all nodes remove the
-same keys at the same place. As Redis does, it looks at some random keys for each one that goes, and
-takes those that were used longest ago, or least.
+The leader chooses the keys (`serving.replica.evicting`) and names them in the log, so every node
+evicts the same keys at the same index. Like Redis, it samples a few random keys for each eviction
+and takes the least recently or least frequently used.
 """
 
 from __future__ import annotations
@@ -17,18 +17,18 @@ from pyraft_fast.worker.words import Words, option, syntax_error
 COMMANDS: Final = Commands("generic")
 EVICT: Final = "RAFT.EVICT"
 ALL, VOLATILE = "ALLKEYS", "VOLATILE"
-SAMPLE_MIN: Final = 16  # keys, however few are to go
+SAMPLE_MIN: Final = 16  # keys sampled, even for a single eviction
 
 
 @COMMANDS.write(
     "RAFT.EVICT <ALLKEYS|VOLATILE> key ...",
     "0.2.0",
-    "Removes keys for want of memory.",
+    "Evicts keys to free memory.",
     level=2,
     grows=False,
 )
 def do_evict(node: Any, words: Words) -> int:
-    """With VOLATILE only those that still have an end: one may have been set anew meanwhile."""
+    """VOLATILE skips keys without a deadline, which were overwritten after they were chosen."""
     which = option(words[1])
     if which not in (ALL, VOLATILE):
         raise syntax_error()
@@ -42,25 +42,25 @@ def do_evict(node: Any, words: Words) -> int:
 
 
 class Policy(NamedTuple):
-    """One of `settings.POLICIES` in its two parts: which keys may go, and which of them go."""
+    """One of `settings.POLICIES`: which keys are candidates, and how to choose among them."""
 
     which: str
     how: str
 
     @classmethod
     def of(cls, name: str) -> Policy:
-        """The policy of that name, but for noeviction."""
+        """Parse any policy name except noeviction."""
         which, _, how = name.partition("-")
         return cls(which.upper(), how)
 
     def keys(self, store: Store) -> dict[Any, Any]:
-        """Those that may go, as keys of a dict."""
+        """A dict whose keys are the candidates for eviction."""
         return store.data if self.which == ALL else store.deadlines
 
     def choose(
         self, store: Store, count: int, samples: int, uses: Uses | None, dice: Dice
     ) -> list[str]:
-        """About so many keys of a store that are to go: at least one if any may, never more."""
+        """Choose up to `count` keys to evict, and at least one if there is a candidate."""
         may_go = self.keys(store)
         if self.how == "random":
             return list(dict.fromkeys(sample(may_go, count, dice)))

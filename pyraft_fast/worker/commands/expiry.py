@@ -1,7 +1,7 @@
-"""Commands about the end of keys. What a deadline is, and by which clock it ends: see `store`.
+"""Key expiry commands. `store` explains deadlines and their two clocks.
 
-"Now" is the time of the log entry for writes and the time of the read index for reads. A
-deadline that is not in the future removes the key at once, on every node alike.
+"Now" is the time of the log entry for a write, and the time of the read index for a read. A
+deadline that is not in the future removes the key immediately, on every node.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ COMMANDS: Final = Commands("generic")
 
 
 def deadline_of(store: Store, word: Any, unit: str, name: str) -> int:
-    """The deadline that `word` in `unit` (EX, PX, EXAT, PXAT) stands for; it must be positive.
+    """Turn a positive number in `unit` (EX, PX, EXAT or PXAT) into a deadline.
 
-    Raises CommandError naming the command `name`.
+    Raises a CommandError that names the command `name`.
     """
     value = integer(word)
     if value <= 0 or (unit in ("EX", "EXAT") and value > INT64_MAX // 1000):
@@ -53,7 +53,7 @@ def _expire(node: Any, words: Words, unit: str, name: str) -> int:
 
 
 def _allow(conditions: set[str], store: Store, key: str, deadline: int) -> bool:
-    """Whether a key, if it is there, may get a deadline in place of its current one."""
+    """Whether the key exists and the conditions allow it to get this deadline."""
     if not store.has_for_write(key):
         return False
     current = store.deadlines.get(key)
@@ -82,7 +82,10 @@ def _conditions(words: Words) -> set[str]:
 
 
 @COMMANDS.write(
-    "EXPIRE key seconds [NX|XX|GT|LT]", "1.0.0", "Lets a key end after seconds.", grows=False
+    "EXPIRE key seconds [NX|XX|GT|LT]",
+    "1.0.0",
+    "Sets a key's time to live in seconds.",
+    grows=False,
 )
 def do_expire(node: Any, words: Words) -> int:
     return _expire(node, words, "EX", "expire")
@@ -91,7 +94,7 @@ def do_expire(node: Any, words: Words) -> int:
 @COMMANDS.write(
     "PEXPIRE key milliseconds [NX|XX|GT|LT]",
     "2.6.0",
-    "Lets a key end after milliseconds.",
+    "Sets a key's time to live in milliseconds.",
     grows=False,
 )
 def do_pexpire(node: Any, words: Words) -> int:
@@ -99,50 +102,50 @@ def do_pexpire(node: Any, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "EXPIREAT key unix-time [NX|XX|GT|LT]", "1.2.0", "Lets a key end at a time.", grows=False
+    "EXPIREAT key unix-time [NX|XX|GT|LT]", "1.2.0", "Sets a key's expiry time.", grows=False
 )
 def do_expireat(node: Any, words: Words) -> int:
     return _expire(node, words, "EXAT", "expireat")
 
 
 @COMMANDS.write(
-    "PEXPIREAT key ms-time [NX|XX|GT|LT]", "2.6.0", "Lets a key end at a time.", grows=False
+    "PEXPIREAT key ms-time [NX|XX|GT|LT]", "2.6.0", "Sets a key's expiry time.", grows=False
 )
 def do_pexpireat(node: Any, words: Words) -> int:
     return _expire(node, words, "PXAT", "pexpireat")
 
 
 def _end(store: Any, key: Any, shown: Callable[[int], int]) -> int:
-    """What `shown` makes of a key's deadline; -1 without a deadline, -2 without a key."""
+    """Return `shown(deadline)`, -1 if the key has no deadline, or -2 if it is missing."""
     if not store.has(key):
         return -2
     deadline = store.deadlines.get(key)
     return -1 if deadline is None else shown(deadline)
 
 
-@COMMANDS.read("TTL key", "1.0.0", "Seconds until a key ends.")
+@COMMANDS.read("TTL key", "1.0.0", "Returns a key's time to live in seconds.")
 def do_ttl(node: Any, words: Words) -> int:
     left = _end(node.store, words[1], node.store.left_ms)
     return left if left < 0 else (left + 500) // 1000
 
 
-@COMMANDS.read("PTTL key", "2.6.0", "Milliseconds until a key ends.")
+@COMMANDS.read("PTTL key", "2.6.0", "Returns a key's time to live in milliseconds.")
 def do_pttl(node: Any, words: Words) -> int:
     return _end(node.store, words[1], node.store.left_ms)
 
 
-@COMMANDS.read("EXPIRETIME key", "7.0.0", "When a key ends, in seconds.")
+@COMMANDS.read("EXPIRETIME key", "7.0.0", "Returns a key's expiry time in seconds.")
 def do_expiretime(node: Any, words: Words) -> int:
     date = _end(node.store, words[1], node.store.date_ms)
     return date if date < 0 else (date + 500) // 1000
 
 
-@COMMANDS.read("PEXPIRETIME key", "7.0.0", "When a key ends, in milliseconds.")
+@COMMANDS.read("PEXPIRETIME key", "7.0.0", "Returns a key's expiry time in milliseconds.")
 def do_pexpiretime(node: Any, words: Words) -> int:
     return _end(node.store, words[1], node.store.date_ms)
 
 
-@COMMANDS.write("PERSIST key", "2.2.0", "Takes a key's end away.", grows=False)
+@COMMANDS.write("PERSIST key", "2.2.0", "Removes a key's expiry time.", grows=False)
 def do_persist(node: Any, words: Words) -> int:
     store, key = node.store, words[1]
     if not store.has_for_write(key) or key not in store.deadlines:

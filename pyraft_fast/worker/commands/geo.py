@@ -1,4 +1,4 @@
-"""Places on the globe: members of a sorted set whose scores say where they are (`geohash`)."""
+"""Geo commands. A location is a sorted set member whose score is its `geohash`."""
 
 from __future__ import annotations
 
@@ -32,33 +32,33 @@ COMMANDS: Final = Commands("geo")
 
 _METERS: Final = {"M": 1.0, "KM": 1000.0, "FT": 0.3048, "MI": 1609.34}
 _SHOWN: Final = ("WITHDIST", "WITHHASH", "WITHCOORD")
-LOOKED_AT_MAX: Final = 250_000  # places: about two seconds
+LOOKED_AT_MAX: Final = 250_000  # locations per search, which takes about two seconds
 _TOO_MANY: Final = (
     f"there are more than {LOOKED_AT_MAX} places around: search a smaller area, or use COUNT n ANY"
 )
-_SIZE_MAX: Final = 1e9  # meters; the whole earth is less
+_SIZE_MAX: Final = 1e9  # meters; larger than the earth
 _OPTION_WORDS_MAX: Final = 4
-_STEP_MEMBERS: Final = 1024  # that are taken out of a sorted set at once
+_STEP_MEMBERS: Final = 1024  # fetched from the sorted set at a time
 
 
 class _Found(NamedTuple):
     member: str
     score: float
-    distance: float  # in the unit that was asked for
+    distance: float  # in the requested unit
     place: tuple[float, float]
 
 
 class _Request:
-    """What a search wants; its words fill it in."""
+    """The parameters of a search, filled in as its arguments are parsed."""
 
     def __init__(self, value: SortedSet | None, may_store: bool) -> None:
         self.value = value
         self.may_store = may_store
-        self.given: set[str] = set()  # of the options that name a place and an area
+        self.given: set[str] = set()  # the options for center and shape seen so far
         self.place = (0.0, 0.0)
         self.width = self.height = 0.0  # meters
         self.is_box = False
-        self.meters = 1.0  # of the unit
+        self.meters = 1.0  # per unit
         self.shown: set[str] = set()
         self.order = ""
         self.count = 0
@@ -81,7 +81,7 @@ def _point(words: Words) -> tuple[float, float]:
 
 
 def _point_of(value: SortedSet | None, member: Any) -> tuple[float, float]:
-    """Where a member is; any place if there is nothing to search."""
+    """A member's coordinates, or an arbitrary point if the key is missing."""
     if value is None:
         return 0.0, 0.0
     score = value.score(member)
@@ -95,7 +95,7 @@ def _show_place(place: tuple[float, float]) -> list[Digits]:
 
 
 @COMMANDS.write(
-    "GEOADD key [NX|XX] [CH] longitude latitude member ...", "3.2.0", "Adds places.", level=2
+    "GEOADD key [NX|XX] [CH] longitude latitude member ...", "3.2.0", "Adds locations.", level=2
 )
 def do_geoadd(node: Any, words: Words) -> Any:
     at = 2
@@ -117,13 +117,15 @@ def do_geopos(node: Any, words: Words) -> list[Any]:
     return [NIL_ARRAY if score is None else _show_place(decode(score)) for score in scores]
 
 
-@COMMANDS.read("GEOHASH key [member ...]", "3.2.0", "Returns geohashes as letters.")
+@COMMANDS.read("GEOHASH key [member ...]", "3.2.0", "Returns geohash strings.")
 def do_geohash(node: Any, words: Words) -> list[str | None]:
     value = zset(node.store.find(words[1])) or SortedSet()
     return [None if score is None else letters(score) for score in map(value.score, words[2:])]
 
 
-@COMMANDS.read("GEODIST key member1 member2 [M|KM|FT|MI]", "3.2.0", "Distance of two members.")
+@COMMANDS.read(
+    "GEODIST key member1 member2 [M|KM|FT|MI]", "3.2.0", "Returns the distance between two members."
+)
 def do_geodist(node: Any, words: Words) -> str | None:
     if len(words) > 5:
         raise syntax_error()
@@ -136,7 +138,7 @@ def do_geodist(node: Any, words: Words) -> str | None:
 
 
 def _read_area(words: Words, request: _Request, is_box: bool) -> None:
-    """A radius or width and height, and the unit."""
+    """Parse a radius, or a width and height, followed by the unit."""
     sizes = []
     for word, name in zip(words, ("width", "height") if is_box else ("radius",), strict=False):
         sizes.append(number(word, f"need numeric {name}"))
@@ -150,7 +152,7 @@ def _read_area(words: Words, request: _Request, is_box: bool) -> None:
 
 
 def _read_option(request: _Request, words: Words) -> int:
-    """Take an option that all searches have; how many words it was, 0 if it is none."""
+    """Parse an option common to all searches. Returns the words consumed, or 0 for no match."""
     name, left = option(words[0]), len(words) - 1
     if name in _SHOWN:
         request.shown.add(name)
@@ -169,7 +171,7 @@ def _read_option(request: _Request, words: Words) -> int:
 
 
 def _read_store(request: _Request, words: Words) -> int:
-    """The same of GEORADIUS' own options."""
+    """Like `_read_option`, for the options of GEORADIUS."""
     name = option(words[0])
     if name not in ("STORE", "STOREDIST") or len(words) < 2 or not request.may_store:
         return 0
@@ -178,7 +180,7 @@ def _read_store(request: _Request, words: Words) -> int:
 
 
 def _read_search(request: _Request, words: Words) -> int:
-    """The same of GEOSEARCH's own options."""
+    """Like `_read_option`, for the options of GEOSEARCH."""
     name = option(words[0])
     if name == "STOREDIST" and request.may_store:
         request.stores_distance = True
@@ -196,7 +198,7 @@ def _read_search(request: _Request, words: Words) -> int:
     return size
 
 
-_SEARCH_OPTIONS: Final = {  # how many words each has, and what does not go with it
+_SEARCH_OPTIONS: Final = {  # each option's word count, and the option it conflicts with
     "FROMMEMBER": (2, "FROMLONLAT"),
     "FROMLONLAT": (3, "FROMMEMBER"),
     "BYRADIUS": (3, "BYBOX"),
@@ -229,13 +231,13 @@ def _check_count(request: _Request) -> None:
 def _members(
     value: SortedSet, squares: list[tuple[int, int]], is_any: bool
 ) -> Iterator[tuple[str, float]]:
-    """The members in some squares. Raises CommandError where they are too many."""
+    """Yield the members in these squares. Raises CommandError if there are too many."""
     spans = [
         [value.place_of_score(float(score), above=False) for score in square] for square in squares
     ]
     left = LOOKED_AT_MAX
     if not is_any and sum(stop - start for start, stop in spans) > left:
-        raise CommandError(_TOO_MANY)  # before the first is looked at
+        raise CommandError(_TOO_MANY)  # refuse before doing any work
     for start, stop in spans:
         for at in range(start, stop, _STEP_MEMBERS):
             members = value.slice(at, min(stop, at + _STEP_MEMBERS))
@@ -246,7 +248,7 @@ def _members(
 
 
 def _search(request: _Request) -> list[_Found]:
-    """The members in an area. What is to be stored must not depend on this machine's sines."""
+    """Find the members in an area. Stored results must not depend on the local math library."""
     if request.value is None:
         return []
     functions: Any = math if request.target is None else trigonometry
@@ -266,7 +268,7 @@ def _search(request: _Request) -> list[_Found]:
 
 
 def _answer(store: Store, request: _Request) -> Any:
-    """Search, and show or store what was found."""
+    """Run a search, and return or store its result."""
     found = _search(request)
     if request.target is None:
         return [_show(one, request.shown) for one in found]
@@ -289,7 +291,7 @@ def _show(one: _Found, shown: set[str]) -> Any:
 
 
 def _searched(store: Store, words: Words, target: Any = None) -> Any:
-    """GEOSEARCH; its words from the key on."""
+    """Run GEOSEARCH on the key in `words[1]`, storing the result if there is a `target`."""
     request = _Request(zset(store.find(words[1])), target is not None)
     request.target = target
     _read_options(request, words[2:], _read_search)
@@ -330,7 +332,7 @@ def do_geosearchstore(node: Any, words: Words) -> Any:
 
 
 def _read_radius(store: Store, words: Words, by_member: bool, may_store: bool = True) -> _Request:
-    """The words of GEORADIUS and its relatives."""
+    """Parse the arguments of GEORADIUS and its variants."""
     request = _Request(zset(store.find(words[1])), may_store)
     at = 3 if by_member else 4
     if not by_member:
@@ -345,7 +347,7 @@ def _read_radius(store: Store, words: Words, by_member: bool, may_store: bool = 
 
 
 def _without_store(by_member: bool) -> Handler:
-    """Without STORE nothing is changed."""
+    """Build the handler for calls without STORE, which change nothing."""
 
     def answer(node: Any, words: Words) -> Any:
         request = _read_radius(node.store, words, by_member)

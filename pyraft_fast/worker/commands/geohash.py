@@ -1,11 +1,10 @@
-"""Places on the globe as numbers of 52 bits, and the squares that a search has to look at.
+"""Coordinates as 52-bit numbers, and the squares that a search has to cover.
 
-Halves of the world are told apart by the first bits, halves of those by the next ones: bits of
-latitude and longitude take turns. So a square is a range of numbers. Squares are chosen as Redis
-chooses them, since that decides the order of what is found.
+Longitude and latitude bits alternate, and each bit halves the remaining area, so a square is a
+range of numbers. We choose squares as Redis does, because that determines the order of results.
 
-Functions that need an angle's sine take `functions`: `math`, or where something is to be stored,
-`trigonometry`.
+Functions that need trigonometry take a module as `functions`: `math`, or `trigonometry` if the
+result will be stored.
 """
 
 from __future__ import annotations
@@ -14,13 +13,13 @@ from math import pi, sqrt
 from typing import Any, Final, NamedTuple
 
 LONGITUDE_MAX: Final = 180.0
-LATITUDE_MAX: Final = 85.05112878  # of the Mercator projection's square
-STEPS: Final = 26  # bits of each
+LATITUDE_MAX: Final = 85.05112878  # the edge of the square Mercator map
+STEPS: Final = 26  # bits per coordinate
 _EARTH_RADIUS: Final = 6372797.560856  # meters
 _MERCATOR_MAX: Final = 20037726.37
 _LETTERS: Final = "0123456789bcdefghjkmnpqrstuvwxyz"
 _DEGREE: Final = pi / 180.0
-# How to pull every other bit together, in steps: shift, mask
+# The (shift, mask) steps that gather every other bit.
 _SQUEEZES: Final = (
     (1, 0x3333333333333333),
     (2, 0x0F0F0F0F0F0F0F0F),
@@ -28,28 +27,28 @@ _SQUEEZES: Final = (
     (8, 0x0000FFFF0000FFFF),
     (16, 0x00000000FFFFFFFF),
 )
-_NEIGHBORS: Final = (  # steps east and north, in the order in which Redis looks at them
+_NEIGHBORS: Final = (  # offsets east and north, in the order that Redis searches them
     (0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1),
 )  # fmt: skip
 
 
 class Area(NamedTuple):
-    """What a search covers: a circle of `width` around a point, or a box."""
+    """The area of a search: a box, or a circle whose radius is `width`."""
 
     longitude: float
     latitude: float
     width: float  # meters
-    height: float  # the same, or 0.0 for a circle
+    height: float  # meters; 0.0 for a circle
     is_box: bool
 
 
 def _spread(value: int) -> int:
-    """A zero in front of each bit."""
+    """Insert a zero before each bit."""
     return int(f"{value:b}", 4)
 
 
 def _squeezed(value: int) -> int:
-    """Every other bit, from the last one."""
+    """Extract every other bit, starting with the lowest."""
     value &= 0x5555555555555555
     for shift, mask in _SQUEEZES:
         value = (value | value >> shift) & mask
@@ -57,7 +56,7 @@ def _squeezed(value: int) -> int:
 
 
 def _square(longitude: float, latitude: float, steps: int, north: float) -> tuple[int, int]:
-    """Which square has a point, from the west and from the south, of 2 ** steps each way."""
+    """A point's column and row, from the southwest, in a grid with 2 ** steps squares per side."""
     count = 1 << steps
     return (
         int((longitude + LONGITUDE_MAX) / (2 * LONGITUDE_MAX) * count),
@@ -66,14 +65,14 @@ def _square(longitude: float, latitude: float, steps: int, north: float) -> tupl
 
 
 def encode(longitude: float, latitude: float, north: float = LATITUDE_MAX) -> int:
-    """The number of a point, where the world ends `north` and south of the equator."""
+    """Encode a point on a map that extends `north` degrees either side of the equator."""
     east, up = _square(longitude, latitude, STEPS, north)
     return _spread(east) << 1 | _spread(up)
 
 
 def decode(score: float) -> tuple[float, float]:
-    """Longitude and latitude in the middle of the square that a number stands for."""
-    bits = int(score) if abs(score) < 1 << 63 else 0  # any score may be in a sorted set
+    """The longitude and latitude of the center of a score's square."""
+    bits = int(score) if abs(score) < 1 << 63 else 0  # ZADD can store any score
     places = _squeezed(bits >> 1), _squeezed(bits)
     found = []
     for place, most in zip(places, (LONGITUDE_MAX, LATITUDE_MAX), strict=True):
@@ -84,7 +83,7 @@ def decode(score: float) -> tuple[float, float]:
 
 
 def letters(score: float) -> str:
-    """The geohash that others use: 11 letters, the last one always 0."""
+    """The standard geohash: 11 characters, the last of which is always 0."""
     bits = encode(*decode(score), north=90.0)
     return "".join(_LETTERS[bits >> shift & 31] for shift in range(47, -1, -5)) + _LETTERS[0]
 
@@ -92,7 +91,7 @@ def letters(score: float) -> str:
 def distance(
     longitude: float, latitude: float, longitude2: float, latitude2: float, functions: Any
 ) -> float:
-    """Meters between two points."""
+    """The distance between two points, in meters."""
     v = functions.sin((longitude2 * _DEGREE - longitude * _DEGREE) / 2)
     if v == 0:
         return _north_distance(latitude, latitude2)
@@ -107,7 +106,7 @@ def _north_distance(latitude: float, latitude2: float) -> float:
 
 
 def distance_within(area: Area, longitude: float, latitude: float, functions: Any) -> float | None:
-    """Meters from the middle of an area to a point in it; None for a point outside."""
+    """A point's distance in meters from the center of an area, or None if it is outside."""
     if area.is_box:
         if _north_distance(latitude, area.latitude) > area.height / 2:
             return None
@@ -119,19 +118,19 @@ def distance_within(area: Area, longitude: float, latitude: float, functions: An
 
 
 def _steps_for(radius: float, latitude: float) -> int:
-    """How small squares may be of which nine cover a circle."""
+    """The finest grid in which nine squares cover a circle."""
     if radius == 0:
         return STEPS
     steps = -1
     while radius < _MERCATOR_MAX:
         radius *= 2
         steps += 1
-    steps -= (abs(latitude) > 66) + (abs(latitude) > 80)  # meridians are closer there
+    steps -= (abs(latitude) > 66) + (abs(latitude) > 80)  # meridians converge near the poles
     return max(1, min(STEPS, steps))
 
 
 def _bounds(area: Area, functions: Any) -> tuple[float, float, float, float]:
-    """West, south, east and north of what an area covers, in degrees."""
+    """The west, south, east and north bounds of an area, in degrees."""
     width = area.width / 2 if area.is_box else area.width
     height = area.height / 2 if area.is_box else area.width
     up = height / _EARTH_RADIUS / _DEGREE
@@ -141,7 +140,7 @@ def _bounds(area: Area, functions: Any) -> tuple[float, float, float, float]:
 
 
 def ranges(area: Area, functions: Any) -> list[tuple[int, int]]:
-    """The ranges of numbers, from one to before another, in which the points of an area are."""
+    """The half-open score ranges that contain all points of an area."""
     west, south, east, north = _bounds(area, functions)
     radius = sqrt((area.width / 2) ** 2 + (area.height / 2) ** 2) if area.is_box else area.width
     steps = _steps_for(radius, area.latitude)
@@ -175,6 +174,6 @@ def ranges(area: Area, functions: Any) -> list[tuple[int, int]]:
         column_at, row_at = place_of(x, y) if x or y else (column, row)
         bits = _spread(column_at) << 1 | _spread(row_at)
         square = bits << shift, (bits + 1) << shift
-        if square not in found[-1:]:  # of a very large area two neighbors may be one
+        if square not in found[-1:]:  # neighbors can coincide if the area is very large
             found.append(square)
     return found

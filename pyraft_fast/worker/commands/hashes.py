@@ -1,7 +1,7 @@
-"""Hash commands. A hash is a plain dict, so a handler's own dicts are hashes too.
+"""Hash commands. A hash is a plain dict, so the dicts that handlers store are hashes too.
 
-Fields keep the order in which they came; HRANDFIELD picks by that order. A tree node is a dict
-of another type and is refused. A hash whose last field goes is removed.
+Fields keep their insertion order, which HRANDFIELD relies on inside writes. Tree nodes are a dict
+subclass and are refused. Removing the last field removes the key.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def _hash(value: Any) -> dict[Any, Any]:
 
 
 def _made(store: Store, key: Key) -> dict[Any, Any]:
-    """The hash at a key that is about to get a field, made when there is none."""
+    """The hash that is about to get a field, created if the key is missing."""
     value = store.find_for_write(key)
     if value is None:
         value = {}
@@ -90,7 +90,7 @@ def _has_field(node: Any, words: Words) -> Any:
 
 
 @COMMANDS.write(
-    "HSETNX key field value", "2.0.0", "Sets a field that is not there.", idle=_has_field
+    "HSETNX key field value", "2.0.0", "Sets a field if it does not exist.", idle=_has_field
 )
 def do_hsetnx(node: Any, words: Words) -> int:
     value = _made(node.store, words[1])
@@ -160,7 +160,7 @@ def do_hdel(node: Any, words: Words) -> int:
 
 
 def _number_at(store: Store, words: Words) -> Any:
-    """The stored word that HINCRBY is about to add to; "0" for none. Makes nothing."""
+    """The value that HINCRBY adds to, or "0" if it is missing. Does not create the hash."""
     value = _hash(store.find_for_write(words[1])).get(words[2], "0")
     return shown(value) if is_string(value) else value
 
@@ -189,7 +189,7 @@ def do_hincrbyfloat(node: Any, words: Words) -> str:
 
 
 @COMMANDS.read(
-    "HSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Walks through a hash.", pages=True
+    "HSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over a hash.", pages=True
 )
 def do_hscan(node: Any, words: Words) -> list[Any]:
     store: Store = node.store

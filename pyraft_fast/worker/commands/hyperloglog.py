@@ -27,7 +27,7 @@ from pyraft_fast.worker.words import Words, raw
 
 COMMANDS: Final = Commands("hyperloglog")
 
-ELEMENTS_BYTES_MAX: Final = 8 * MIB  # of one command: about a second
+ELEMENTS_BYTES_MAX: Final = 8 * MIB  # per command, which takes about a second
 
 _PLACE_BITS: Final = 14
 _REGISTERS: Final = 1 << _PLACE_BITS
@@ -37,13 +37,13 @@ _DENSE: Final = b"HYLL\0"
 _SPARSE: Final = b"HYLL\1"
 _SPARSE_LEVEL: Final = 3
 _SIZE: Final = _HEADER_BYTES + _REGISTERS * 6 // 8
-_NOT_COUNTED: Final = bytes(7) + b"\x80"  # in place of the last count, which is out of date
+_NOT_COUNTED: Final = bytes(7) + b"\x80"  # marks the cached count as stale
 _EMPTY: Final = _SPARSE + bytes(3) + _NOT_COUNTED + b"\x7f\xff"  # one run of 16,384 zeros
 
 _MASK: Final = 2**64 - 1
 _SEED: Final = 0xADC83B19
 _FACTOR: Final = 0xC6A4A7935BD1E995
-_ELEMENT_BYTES: Final = 16  # what an element costs besides its own bytes, in bytes
+_ELEMENT_BYTES: Final = 16  # charged for each element on top of its length
 
 
 def _hash(data: bytes) -> int:
@@ -124,7 +124,7 @@ def _add_dense(data: bytes, elements: Words) -> bytes | None:
 
 
 def _estimate(registers: bytearray) -> int:
-    """How many elements make such registers (Ertl, arXiv:1702.01284)."""
+    """Estimate the number of elements from the registers (Ertl, arXiv:1702.01284)."""
     counts = histogram(registers)
     total = _REGISTERS * _tau((_REGISTERS - counts[_RUN_MAX]) / _REGISTERS)
     for run in range(_RUN_MAX - 1, 0, -1):
@@ -158,7 +158,7 @@ def _tau(x: float) -> float:
 
 
 def _adds_nothing(node: Any, words: Words) -> Any:
-    """0 where all elements have been counted."""
+    """Answer 0 without the log if no register would change."""
     value = node.store.find(words[1])
     if value is not None and _add(bytes_of(value), words[2:], may_be_sparse=True) is None:
         return 0

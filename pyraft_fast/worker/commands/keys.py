@@ -1,4 +1,4 @@
-"""Commands about keys of any type."""
+"""Commands that work on keys of any type."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from pyraft_fast.worker.words import (
 
 COMMANDS: Final = Commands("generic")
 
-_TRIES: Final = 100  # to find a random key that is not due
+_TRIES: Final = 100  # attempts to draw a key that has not expired
 _EMBSTR_BYTES_MAX: Final = 44
 _TYPE_NAMES: Final[dict[type, str]] = {
     str: "string", bytes: "string", int: "string", float: "string", RedisList: "list", list: "list",
@@ -69,7 +69,7 @@ def do_exists(node: Any, words: Words) -> int:
     return sum(store.has(key) for key in words[1:])
 
 
-@COMMANDS.read("TYPE key", "1.0.0", "Tells the type of a key.", access="")
+@COMMANDS.read("TYPE key", "1.0.0", "Returns the type of a key.", access="")
 def do_type(node: Any, words: Words) -> Status:
     store: Store = node.store
     return Status(_name_of(store.kind(words[1])))
@@ -98,7 +98,7 @@ def do_randomkey(node: Any, words: Words) -> Any:
         key = pick_key(node, store.data)
         if store.check_ttl(key):
             return key
-    keys = store.live_keys()  # there is none, or nearly all of them are due
+    keys = store.live_keys()  # the database is empty, or nearly all keys have expired
     return keys[int(node.random.random() * len(keys))] if keys else None
 
 
@@ -109,7 +109,11 @@ def do_rename(node: Any, words: Words) -> bool:
 
 
 @COMMANDS.write(
-    "RENAMENX key newkey", "1.0.0", "Renames a key to a free name.", grows=False, access="RW W"
+    "RENAMENX key newkey",
+    "1.0.0",
+    "Renames a key if the new name is unused.",
+    grows=False,
+    access="RW W",
 )
 def do_renamenx(node: Any, words: Words) -> int:
     return 1 if _rename(node.store, words[1], words[2], replace=False) else 0
@@ -144,7 +148,7 @@ def do_copy(node: Any, words: Words) -> int:
         elif word == "DB" and at + 1 < len(words):
             at += 1
             number = store.databases.find(words[at])
-            store.databases.check(number)  # first: at level 1 it touches no key
+            store.databases.check(number)  # fail before touching any key, as level 1 requires
         else:
             raise syntax_error()
         at += 1
@@ -168,7 +172,7 @@ def _same() -> CommandError:
 def _give(
     store: Store, key: Key, make: Callable[[], Any], deadline: int | None, replace: bool
 ) -> bool:
-    """Set a key to a value and its deadline; False where one is there that is to stay."""
+    """Set a key and its deadline. Returns False if the key exists and `replace` is not set."""
     if store.has_for_write(key) and not replace:
         return False
     store.put(key, make())
@@ -249,7 +253,7 @@ def do_flushall(node: Any, words: Words) -> bool:
 @COMMANDS.read(
     "SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]",
     "2.8.0",
-    "Walks through keys.",
+    "Iterates over keys.",
     pages=True,
 )
 def do_scan(node: Any, words: Words) -> list[Any]:
@@ -267,7 +271,7 @@ def do_scan(node: Any, words: Words) -> list[Any]:
 
 
 @COMMANDS.read(
-    "OBJECT <ENCODING|FREQ|IDLETIME|REFCOUNT|HELP> [key]", "2.2.3", "Shows a key's form.", access=""
+    "OBJECT <ENCODING|FREQ|IDLETIME|REFCOUNT|HELP> [key]", "2.2.3", "Inspects a key.", access=""
 )
 def do_object(node: Any, words: Words) -> Any:
     name = option(words[1])
@@ -293,11 +297,11 @@ def do_object(node: Any, words: Words) -> Any:
         )
     if name == "ENCODING":
         return _encoding(node.store, words[2])
-    return 1  # reference
+    return 1  # REFCOUNT
 
 
 def _encoding(store: Store, key: Key) -> str:
-    """The OBJECT ENCODING word nearest to how the value is kept."""
+    """The Redis encoding that comes closest to how the value is stored."""
     kind = _name_of(store.kind(key))
     if kind != "string":
         return {"list": "quicklist", "zset": "skiplist", "stream": "stream"}.get(kind, "hashtable")
@@ -312,7 +316,7 @@ def _encoding(store: Store, key: Key) -> str:
 
 
 def need(value: Any, kind: type | tuple[type, ...]) -> Any:
-    """`value` when it is None or of `kind`; raises WrongType otherwise."""
+    """Return `value` if it is None or an instance of `kind`; otherwise raise WrongType."""
     if value is None or isinstance(value, kind):
         return value
     raise WrongType

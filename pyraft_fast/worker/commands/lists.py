@@ -1,8 +1,8 @@
-"""List commands, on RedisList and on a plain `list` that a handler may have stored.
+"""List commands. They work on a RedisList, or on a plain `list` that a handler stored.
 
-A list whose last element goes is removed. A plain list becomes a RedisList when a command pushes
-to it or pops from it, so that its ends are quick from then on. One that grows long becomes a
-LongList, which takes less memory.
+Removing the last element removes the key. The first push or pop turns a plain list into a
+RedisList, which is fast at both ends. A list that grows long becomes a LongList, which uses less
+memory.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from pyraft_fast.worker.words import (
 
 COMMANDS: Final = Commands("list")
 
-_MOVED_MAX: Final = 16  # times the length of a list: cheaper than to make it anew
+_MOVED_MAX: Final = 16  # moving up to this multiple of a list's length beats rebuilding it
 _pop = deque.pop
 
 
@@ -43,7 +43,7 @@ def _list(value: Any) -> Any:
 
 
 def _quick(store: Store, key: Key) -> RedisList | None:
-    """The list at a key about to be changed, with quick ends; None when there is none."""
+    """The list that is about to change, converted to a RedisList; None if the key is missing."""
     if key in store.deadlines:
         store.drop_due(key)
     value = store.lend(key)
@@ -61,7 +61,7 @@ def _last(value: RedisList) -> Any:
     return _pop(value) if type(value) is RedisList else value.pop()
 
 
-@COMMANDS.write("LPUSH key element ...", "1.0.0", "Adds elements in front.")
+@COMMANDS.write("LPUSH key element ...", "1.0.0", "Prepends elements to a list.")
 def do_lpush(node: Any, words: Words) -> int:
     store: Store = node.store
     key = words[1]
@@ -80,7 +80,7 @@ def do_lpush(node: Any, words: Words) -> int:
     return size
 
 
-@COMMANDS.write("RPUSH key element ...", "1.0.0", "Adds elements at the end.")
+@COMMANDS.write("RPUSH key element ...", "1.0.0", "Appends elements to a list.")
 def do_rpush(node: Any, words: Words) -> int:
     store: Store = node.store
     key = words[1]
@@ -101,12 +101,12 @@ def do_rpush(node: Any, words: Words) -> int:
     return size
 
 
-@COMMANDS.write("LPUSHX key element ...", "2.2.0", "Adds in front of a list that exists.")
+@COMMANDS.write("LPUSHX key element ...", "2.2.0", "Prepends to a list if it exists.")
 def do_lpushx(node: Any, words: Words) -> int:
     return 0 if _quick(node.store, words[1]) is None else do_lpush(node, words)
 
 
-@COMMANDS.write("RPUSHX key element ...", "2.2.0", "Adds to the end of a list that exists.")
+@COMMANDS.write("RPUSHX key element ...", "2.2.0", "Appends to a list if it exists.")
 def do_rpushx(node: Any, words: Words) -> int:
     return 0 if _quick(node.store, words[1]) is None else do_rpush(node, words)
 
@@ -127,7 +127,7 @@ def do_lpop(node: Any, words: Words) -> Any:
     if len(words) > 2:
         return _pop_many(store, words, left=True)
     value = _quick(store, key)
-    if not value:  # empty: a handler took the last element itself
+    if not value:  # it is empty if a handler removed the last element itself
         return None
     element = value.popleft()
     if not value:
@@ -174,7 +174,7 @@ def _pop_many(store: Store, words: Words, left: bool) -> Any:
 
 
 def clip(start: int, end: int, size: int) -> tuple[int, int]:
-    """Redis' inclusive, possibly negative range as Python's (start, stop); start >= stop: none."""
+    """Convert Redis' inclusive, possibly negative range to (start, stop); empty if start >= stop."""
     if start < 0:
         start += size
         if start < 0:
@@ -197,7 +197,7 @@ def do_lrange(node: Any, words: Words) -> list[Any]:
     return value[start:stop] if type(value) is list else value.between(start, stop)
 
 
-@COMMANDS.read("LINDEX key index", "1.0.0", "Returns an element by its place.")
+@COMMANDS.read("LINDEX key index", "1.0.0", "Returns an element by its index.")
 def do_lindex(node: Any, words: Words) -> Any:
     value = _list(node.store.find(words[1]))
     if value is None:
@@ -214,7 +214,7 @@ def do_llen(node: Any, words: Words) -> int:
     return 0 if value is None else len(value)
 
 
-@COMMANDS.write("LSET key index element", "1.0.0", "Sets an element by its place.")
+@COMMANDS.write("LSET key index element", "1.0.0", "Sets an element by its index.")
 def do_lset(node: Any, words: Words) -> bool:
     value = _list(node.store.find_for_write(words[1]))
     if value is None:
@@ -232,7 +232,7 @@ def _places(value: Any, wanted: Any, most: int, looked: int, backwards: bool) ->
     return places_of(value, wanted, most, looked, backwards)
 
 
-@COMMANDS.write("LREM key count element", "1.0.0", "Removes equal elements.", grows=False)
+@COMMANDS.write("LREM key count element", "1.0.0", "Removes matching elements.", grows=False)
 def do_lrem(node: Any, words: Words) -> int:
     store, key, element = node.store, words[1], words[3]
     count = integer(words[2])
@@ -253,7 +253,7 @@ def do_lrem(node: Any, words: Words) -> int:
 
 
 def _replace(store: Store, key: Key, value: Any, items: list[Any]) -> None:
-    """Give a list other elements in place; without any, the key goes."""
+    """Replace a list's elements in place, and remove the key if none are left."""
     value.clear()
     value.extend(items)
     if not items:
@@ -315,7 +315,7 @@ def do_lmove(node: Any, words: Words) -> Any:
 @COMMANDS.write(
     "RPOPLPUSH source destination",
     "1.2.0",
-    "Moves the last element to another front.",
+    "Moves the last element to the front of another list.",
     weigh=of_moved,
     access="RW W",
 )

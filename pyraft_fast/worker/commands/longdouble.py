@@ -1,7 +1,7 @@
-"""INCRBYFLOAT's arithmetic: C's 80 bit `long double`, in exact integers, alike on every machine.
+"""C's 80-bit `long double`, emulated exactly so that INCRBYFLOAT is the same on every machine.
 
-Redis parses both numbers as long doubles, adds them, and prints 17 digits behind the point
-without trailing zeros. Values here are `Fraction`s rounded to 64 bits of mantissa.
+Redis parses both numbers as long doubles, adds them, and prints 17 decimal places without trailing
+zeros. Here values are `Fraction`s rounded to a 64-bit mantissa.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pyraft_fast.worker.words import FLOAT_CHARS_MAX, NOT_FLOAT
 INFINITE: Final = "increment would produce NaN or Infinity"
 _MANTISSA_BITS: Final = 64
 _EXPONENT_MAX: Final = 4932  # decimal exponent of the largest long double
-_EXPONENT2_MIN, _EXPONENT2_MAX = -16446, 16384  # binary ones, of 0.1 to 1 in that notation
+_EXPONENT2_MIN, _EXPONENT2_MAX = -16446, 16384  # binary exponents, for a mantissa from 1/2 to 1
 _POWER_DIGITS_MAX: Final = 6
 _HEXADECIMAL: Final = re.compile(
     r"(?P<sign>[-+]?)0x(?P<digits>[\da-f]*)(\.(?P<part>[\da-f]*))?(p(?P<power>[-+]?\d+))?",
@@ -28,7 +28,7 @@ _SCALE: Final = 10**17
 
 
 def parse(word: Any, error: str = NOT_FLOAT, infinite: str = INFINITE) -> Fraction:
-    """Read a long double; raises CommandError(error) for what is none, or NaN."""
+    """Parse a long double. Raises CommandError(error) for NaN or invalid input."""
     if type(word) is int or type(word) is float:
         word = repr(word)
     if type(word) is not str or len(word) >= FLOAT_CHARS_MAX or not word.isascii() or "_" in word:
@@ -52,7 +52,7 @@ def parse(word: Any, error: str = NOT_FLOAT, infinite: str = INFINITE) -> Fracti
 
 
 def _of_hexadecimal(found: re.Match[str], error: str) -> Fraction:
-    """The long double of a hexadecimal word; CommandError(error) for what does not fit into one."""
+    """Parse a hexadecimal long double. Raises CommandError(error) if it is out of range."""
     digits, part, power = found["digits"], found["part"] or "", found["power"] or ""
     digits += part
     if not digits:
@@ -70,7 +70,7 @@ def _of_hexadecimal(found: re.Match[str], error: str) -> Fraction:
 
 
 def rounded(value: Fraction) -> Fraction:
-    """The long double nearest to `value`, ties to even. Raises CommandError beyond the largest."""
+    """Round to the nearest long double, ties to even. Raises CommandError on overflow."""
     if not value:
         return value
     top, bottom = abs(value.numerator), value.denominator
@@ -90,7 +90,7 @@ def add(old: Any, increment: Any, old_error: str = NOT_FLOAT) -> str:
 
 
 def show(value: Fraction) -> str:
-    """Seventeen digits behind the point, without trailing zeros."""
+    """Format with 17 decimal places, without trailing zeros."""
     scaled = round(value * _SCALE)
     whole, part = divmod(abs(scaled), _SCALE)
     sign = "-" if scaled < 0 else ""

@@ -1,5 +1,7 @@
-"""Random elements. Handlers of programs call these commands, too, and what they do must be the same
-on every node: so places are drawn in an order that all nodes share.
+"""Picks random elements.
+
+Write handlers and scripts can call these commands, and must get the same result on every node.
+Elements are therefore drawn by their position in an order that all nodes share.
 """
 
 from __future__ import annotations
@@ -13,9 +15,9 @@ from pyraft_fast.worker.words import OUT_OF_RANGE
 
 
 def pick_places(node: Any, size: int, count: int) -> list[int]:
-    """Places among `size` elements, for commands that answer `count` random ones.
+    """Draw `count` random positions among `size` elements.
 
-    A positive `count` gives that many different places at most, a negative one repeats freely.
+    A positive `count` gives at most that many distinct positions. A negative one allows repeats.
     """
     random = node.random.random
     if not size:
@@ -26,7 +28,7 @@ def pick_places(node: Any, size: int, count: int) -> list[int]:
         return [int(random() * size) for _ in range(-count)]
     if count >= size:
         return list(range(size))
-    moved: dict[int, int] = {}  # a shuffle that touches only the places it draws
+    moved: dict[int, int] = {}  # a shuffle that only records the positions it draws
     found = []
     for at in range(count):
         drawn = at + int(random() * (size - at))

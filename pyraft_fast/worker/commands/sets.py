@@ -1,7 +1,8 @@
-"""Set commands. Every order comes from the operations in the log, every pick from `node.random`.
+"""Set commands.
 
-So SPOP takes the same member on every node, whatever its hash seed. A set whose last member
-goes is removed.
+The order of members depends only on the log, and random picks come from `node.random`, so SPOP
+takes the same member on every node regardless of its hash seed. Removing the last member removes
+the key.
 """
 
 from __future__ import annotations
@@ -101,7 +102,7 @@ def do_spop(node: Any, words: Words) -> Any:
     if type(value) is not RedisSet:
         return _set(value)
     size = len(value.items)
-    if size == 0:  # a handler took the last member itself
+    if size == 0:  # a handler removed the last member itself
         return None
     if size == 1:
         store.delete(key)
@@ -185,17 +186,17 @@ def do_smove(node: Any, words: Words) -> int:
     return 1
 
 
-# A short command may name keys by the million, and one of them again and again. So a set counts
-# once, and the work is no more than the members of all of them.
+# A command can name the same large set a million times. Each set is used only once, so the work is
+# bounded by the total number of members.
 
 
 def _operands(find: Any, keys: Words) -> list[RedisSet]:
-    """The sets at `keys`, empty ones for missing keys, each key once. Raises WrongType."""
+    """The set at each distinct key; a missing key counts as empty. Raises WrongType."""
     return [_set(find(key)) or RedisSet() for key in dict.fromkeys(keys)]
 
 
 def _inter(sets: list[RedisSet]) -> list[Any]:
-    """Members of all, in the order of the smallest."""
+    """The intersection, in the order of the smallest set."""
     smallest, *others = sorted(sets, key=len)
     kept = smallest.items
     for other in others:
@@ -207,7 +208,7 @@ def _inter(sets: list[RedisSet]) -> list[Any]:
 
 
 def _union(sets: list[RedisSet]) -> RedisSet:
-    """Members of any, as they come."""
+    """The union, in order of first appearance."""
     result = sets[0].copy()
     for other in sets[1:]:
         result.add_all(other.items)
@@ -215,7 +216,7 @@ def _union(sets: list[RedisSet]) -> RedisSet:
 
 
 def _diff(first: RedisSet, others: list[RedisSet]) -> list[Any]:
-    """Members of the first alone, in its order: the shorter side of each difference is walked."""
+    """The difference, in the order of the first set. Each step iterates over the smaller side."""
     kept = first.items
     gone: set[Any] = set()
     for other in others:
@@ -228,28 +229,28 @@ def _diff(first: RedisSet, others: list[RedisSet]) -> list[Any]:
 
 
 def _difference(find: Any, keys: Words) -> tuple[RedisSet, list[Any]]:
-    """The first set, and what SDIFF makes of it; a later key may name it again."""
+    """Return the first set and the result of SDIFF. A later key may repeat the first."""
     (first,) = _operands(find, keys[:1])
     return first, _diff(first, _operands(find, keys[1:]))
 
 
-@COMMANDS.read("SINTER key ...", "1.0.0", "Members that all sets share.")
+@COMMANDS.read("SINTER key ...", "1.0.0", "Returns the intersection of sets.")
 def do_sinter(node: Any, words: Words) -> Members:
     return Members(_inter(_operands(node.store.find, words[1:])))
 
 
-@COMMANDS.read("SUNION key ...", "1.0.0", "Members of any of the sets.")
+@COMMANDS.read("SUNION key ...", "1.0.0", "Returns the union of sets.")
 def do_sunion(node: Any, words: Words) -> Members:
     return Members(_union(_operands(node.store.find, words[1:])).items)
 
 
-@COMMANDS.read("SDIFF key ...", "1.0.0", "Members of the first set alone.")
+@COMMANDS.read("SDIFF key ...", "1.0.0", "Returns the difference of sets.")
 def do_sdiff(node: Any, words: Words) -> Members:
     return Members(_difference(node.store.find, words[1:])[1])
 
 
 def _part(whole: RedisSet, members: list[Any]) -> RedisSet:
-    """Some members of a set as one of their own; quicker where they are all."""
+    """Build a subset of `whole`. Copying is faster if it has all the members."""
     return whole.copy() if len(members) == len(whole.items) else RedisSet(members)
 
 
@@ -276,7 +277,7 @@ def do_sdiffstore(node: Any, words: Words) -> int:
     return store.put_result(words[1], _part(*_difference(store.find_for_write, words[2:])))
 
 
-@COMMANDS.read("SINTERCARD numkeys key ... [LIMIT limit]", "7.0.0", "Counts what all sets share.")
+@COMMANDS.read("SINTERCARD numkeys key ... [LIMIT limit]", "7.0.0", "Counts the common members.")
 def do_sintercard(node: Any, words: Words) -> int:
     keys_count = integer(words[1], "numkeys should be greater than 0")
     if keys_count <= 0:
@@ -295,7 +296,7 @@ def do_sintercard(node: Any, words: Words) -> int:
 
 
 @COMMANDS.read(
-    "SSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Walks through a set.", pages=True
+    "SSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over a set.", pages=True
 )
 def do_sscan(node: Any, words: Words) -> list[Any]:
     store: Store = node.store

@@ -1,7 +1,7 @@
-"""SORT: the elements of a list or set in order, or what lies under keys that are named after them.
+"""SORT: orders the elements of a list or set, optionally looking up keys named after them.
 
-Texts are compared by their bytes, on every node alike. A set that nothing sorts is shown in that
-order, too.
+Strings are compared bytewise, so the order is the same on every node. A set is returned in that
+order even when sorting is turned off.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ from pyraft_fast.worker.words import text as text_of
 
 COMMANDS: Final = Commands("generic")
 
-NAMES_BYTES_MAX: Final = 64 * MIB  # of keys that a command looks up: a million of them
-_NAME_BYTES: Final = 64  # what a look-up costs besides, in bytes of names
+NAMES_BYTES_MAX: Final = 64 * MIB  # of key names per command: up to a million lookups
+_NAME_BYTES: Final = 64  # charged for each lookup on top of the name's length
 _NOT_SCORES: Final = "One or more scores can't be converted into double"
 _PLAIN_NUMBER: Final = re.compile(
     r"-?\d{1,99}(\.\d{1,99})?(e[-+]?\d\d?)?", re.ASCII
-).fullmatch  # what `float` reads as C does, quickly
+).fullmatch  # the fast path: numbers that `float` parses exactly as C does
 
 
 class _Pattern:
-    """A key with the element in place of `*`, or a field of the hash there: `key_*->field`."""
+    """A BY or GET pattern, such as `key_*` or `key_*->field`, where `*` stands for the element."""
 
     __slots__ = ("after", "before", "field", "word")
 
@@ -42,11 +42,11 @@ class _Pattern:
 
     @property
     def has_place(self) -> bool:
-        """Whether there is a `*`; otherwise it means nothing."""
+        """Whether the pattern has a `*`. Without one it matches no key."""
         return "*" in self.word
 
     def find(self, store: Store, element: str) -> str | None:
-        """What it says of an element; `#` is the element itself."""
+        """Look up the value for an element. `#` means the element itself."""
         if self.word == "#":
             return element
         if not self.has_place:
@@ -97,7 +97,7 @@ def _read_request(words: Words, may_store: bool = True) -> _Request:
 
 
 def _elements(value: Any) -> list[str]:
-    """What there is to sort. Raises WrongType."""
+    """The elements to sort. Raises WrongType."""
     if value is None:
         return []
     if isinstance(value, (RedisList, list)):
@@ -110,12 +110,12 @@ def _elements(value: Any) -> list[str]:
 
 
 def _score(word: str | None) -> float:
-    """A number as C reads it: blanks may stand in front, and nothing is 0."""
+    """Parse a number as C does: leading whitespace is allowed, and an empty string is 0."""
     return number(word.lstrip(" \t\n\v\f\r"), _NOT_SCORES) if word else 0.0
 
 
 def _sort(store: Store, elements: list[str], request: _Request) -> None:
-    """Put the elements into order. Those with the same number go by their bytes."""
+    """Sort in place. Equal numbers are ordered by the elements' bytes."""
     by, turned = request.by, request.is_descending
     if request.is_alpha and by is not None:
 
@@ -137,7 +137,7 @@ def _sort(store: Store, elements: list[str], request: _Request) -> None:
 
 
 def _sorted(store: Store, value: Any, request: _Request) -> list[str]:
-    """The elements that a request wants, in its order."""
+    """The requested elements, in the requested order."""
     elements = _elements(value)
     size = len(elements)
     start = min(max(request.start, 0), size)
@@ -153,7 +153,7 @@ def _sorted(store: Store, value: Any, request: _Request) -> list[str]:
 
 
 def _check_names(request: _Request, size: int, picked: int) -> None:
-    """Refuse what would look up keys for long: a short command may name many for each element."""
+    """Refuse too many lookups. Even a short command can ask for many per element."""
     count = size * (_NAME_BYTES + len(request.by.word)) if request.by is not None else 0
     count += picked * sum(_NAME_BYTES + len(get.word) for get in request.gets)
     if count > NAMES_BYTES_MAX:
@@ -168,7 +168,7 @@ def _answer(store: Store, words: Words, request: _Request) -> list[str | None]:
 
 
 def _without_store(node: Any, words: Words) -> Any:
-    """Without STORE nothing is changed."""
+    """Answer a call without STORE, since it changes nothing."""
     request = _read_request(words)
     return NotImplemented if request.target is not None else _answer(node.store, words, request)
 

@@ -1,6 +1,6 @@
-"""Groups of consumers: who has which entries of a stream, and what becomes of them.
+"""Consumer groups: creating them, and acknowledging, listing and claiming their entries.
 
-Times are kept by the log's clock, so nobody looks idle because a wall clock was set.
+Times use the log's clock, so changing a wall clock does not make a consumer look idle.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ from pyraft_fast.worker.words import (
 
 COMMANDS: Final = Commands("stream")
 
-_CLAIMED: Final = 100  # entries that XAUTOCLAIM takes where nobody says how many
-_LOOKS: Final = 10  # entries that it looks at for each of them
+_CLAIMED: Final = 100  # the default COUNT of XAUTOCLAIM
+_LOOKS: Final = 10  # it examines at most this many times COUNT entries
 _HELP: Final = (
     "XGROUP CREATE key group <id|$> [MKSTREAM] [ENTRIESREAD count]",
     "XGROUP SETID key group <id|$> [ENTRIESREAD count]",
@@ -43,22 +43,22 @@ _HELP: Final = (
 
 
 def no_group(key: Any, name: Any, more: str = "") -> NoGroup:
-    """A new error for a group, or its stream, that is not there."""
+    """The error for a missing stream or group."""
     return NoGroup(f"No such key '{cited(key)}' or consumer group '{cited(name)}'{more}")
 
 
 def no_group_of_key(key: Any, name: Any) -> NoGroup:
-    """A new error for a group that a stream does not have."""
+    """The error for a missing group in an existing stream."""
     return NoGroup(f"No such consumer group '{cited(name)}' for key name '{cited(key)}'")
 
 
 def group_of(value: Stream | None, name: Any) -> Group | None:
-    """The group of a stream by its name."""
+    """Look up a stream's group by name."""
     return None if value is None else value.groups.get(name)
 
 
 def consumer_of(value: Stream, group: Group, name: Any, now_ms: int) -> Consumer:
-    """A consumer that does something now, made if there is none."""
+    """Get or create a consumer, and mark it as seen now."""
     consumer = group.consumers.get(name)
     if consumer is None:
         consumer = group.consumers[name] = Consumer(name, now_ms)
@@ -71,7 +71,7 @@ def consumer_of(value: Stream, group: Group, name: Any, now_ms: int) -> Consumer
 
 
 def wrong_subcommand(words: Words) -> CommandError:
-    """A new error for what a subcommand does not take."""
+    """The error for an unknown subcommand or invalid arguments."""
     name, command = cited(words[1]), option(words[0])
     return CommandError(
         f"unknown subcommand or wrong number of arguments for '{name:.128}'. Try {command} HELP."
@@ -79,7 +79,7 @@ def wrong_subcommand(words: Words) -> CommandError:
 
 
 def _group_options(words: Words, makes: bool) -> tuple[bool, int]:
-    """Whether to make a stream, and how much a group has read."""
+    """Parse the options MKSTREAM and ENTRIESREAD."""
     is_made, read, at = False, UNKNOWN, 5
     while at < len(words):
         word = option(words[at])
@@ -164,7 +164,7 @@ def _delete_consumer(store: Store, words: Words) -> Any:
     return group.remove(consumer)
 
 
-_XGROUP: Final[dict[str, tuple[Any, int, int]]] = {  # with the fewest and most words
+_XGROUP: Final[dict[str, tuple[Any, int, int]]] = {  # handler, minimum and maximum word count
     "CREATE": (_create, 5, sys.maxsize),
     "SETID": (_set_id, 5, sys.maxsize),
     "DESTROY": (_destroy, 4, 4),
@@ -177,7 +177,7 @@ _XGROUP: Final[dict[str, tuple[Any, int, int]]] = {  # with the fewest and most 
 @COMMANDS.write(
     "XGROUP <CREATE|SETID|DESTROY|CREATECONSUMER|DELCONSUMER|HELP> [key] [group] [argument ...]",
     "5.0.0",
-    "Looks after groups of consumers.",
+    "Manages consumer groups.",
     level=2,
     grows=growth.of_verbs("CREATE", "CREATECONSUMER"),
 )
@@ -191,7 +191,7 @@ def do_xgroup(node: Any, words: Words) -> Any:
     return function(node.store, words)
 
 
-# What is pending
+# Pending entries
 
 
 def _none_pending(node: Any, words: Words) -> Any:
@@ -204,7 +204,7 @@ def _none_pending(node: Any, words: Words) -> Any:
 @COMMANDS.write(
     "XACK key group id ...",
     "5.0.0",
-    "Takes entries for done.",
+    "Acknowledges pending entries.",
     level=2,
     idle=_none_pending,
     grows=False,
@@ -225,7 +225,7 @@ def do_xack(node: Any, words: Words) -> int:
 @COMMANDS.read(
     "XPENDING key group [IDLE min-idle-time] [start] [end] [count] [consumer]",
     "5.0.0",
-    "Tells which entries are not acknowledged.",
+    "Lists entries that have not been acknowledged.",
 )
 def do_xpending(node: Any, words: Words) -> Any:
     if len(words) != 3 and not 6 <= len(words) <= 9:
@@ -279,12 +279,12 @@ def _pending_sums(group: Group) -> list[Any]:
 
 
 class Claim(NamedTuple):
-    """How XCLAIM hands entries over."""
+    """The options of XCLAIM."""
 
     time_ms: int
-    deliveries: int  # that count from here on; UNKNOWN: one more than before
+    deliveries: int  # the new delivery count; UNKNOWN increments it
     last_id: int
-    forces: bool  # also what is not pending
+    forces: bool  # also claim entries that are not pending
     just_ids: bool
 
 
@@ -315,7 +315,7 @@ def _claim_options(store: Store, words: Words, at: int) -> Claim:
 
 
 def _ids_in(words: Words, at: int) -> list[int]:
-    """The ids from a word on, up to what is none."""
+    """Parse ids from word `at` up to the first word that is not an id."""
     found = []
     for word in words[at:]:
         try:
@@ -366,7 +366,7 @@ def do_xclaim(node: Any, words: Words) -> list[Any]:
 @COMMANDS.write(
     "XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]",
     "6.2.0",
-    "Hands over entries that have been pending for long.",
+    "Claims entries that have been pending for too long.",
     level=2,
     grows=False,
 )

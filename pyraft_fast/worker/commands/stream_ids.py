@@ -9,12 +9,12 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.worker.types.streams import ID_MAX, SEQUENCE_BITS, SEQUENCE_MAX
 
 WORD_CHARS_MAX: Final = 127
-DIGITS_SURE: Final = 18  # so many always fit into 64 bits
+DIGITS_SURE: Final = 18  # this many digits always fit into 64 bits
 _NUMBER: Final = re.compile(r"[ \t-\r]*\+?([0-9]+)", re.ASCII)  # as C's `strtoull` reads it
 
 
 def invalid_id() -> CommandError:
-    """A new error for a word that is no id."""
+    """The error for a malformed id."""
     return CommandError("Invalid stream ID specified as stream command argument")
 
 
@@ -29,7 +29,7 @@ def _number(word: str) -> int:
 
 
 def read_id(word: Any, sequence: int = 0) -> int:
-    """An id; `sequence` is the number that it has where none is said. Raises CommandError."""
+    """Parse an id; `sequence` is the default sequence number. Raises CommandError."""
     word = str(word)
     if len(word) > WORD_CHARS_MAX:
         raise invalid_id()
@@ -40,7 +40,7 @@ def read_id(word: Any, sequence: int = 0) -> int:
 
 
 def read_start(word: Any) -> int:
-    """The lowest id of a range: `-`, an id, or `(` and an id that is not part of it."""
+    """Parse the start of a range: `-`, an id, or `(id` to exclude that id."""
     word = str(word)
     if len(word) > 1 and word[0] == "(":
         found = read_id(word[1:])
@@ -51,7 +51,7 @@ def read_start(word: Any) -> int:
 
 
 def read_end(word: Any) -> int:
-    """The highest id of a range: `+`, an id, or `(` and an id that is not part of it."""
+    """Parse the end of a range: `+`, an id, or `(id` to exclude that id."""
     word = str(word)
     if len(word) > 1 and word[0] == "(":
         found = read_id(word[1:], SEQUENCE_MAX)
@@ -62,7 +62,7 @@ def read_end(word: Any) -> int:
 
 
 def read_any(word: Any, sequence: int = 0) -> int:
-    """An id, or `-` for the lowest and `+` for the highest."""
+    """Parse an id, where `-` is the lowest and `+` the highest."""
     if word == "-":
         return 0
     return ID_MAX if word == "+" else read_id(word, sequence)

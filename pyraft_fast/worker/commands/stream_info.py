@@ -1,4 +1,4 @@
-"""XINFO: what a stream, its groups and their consumers are like."""
+"""XINFO: describes a stream, its groups and their consumers."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from pyraft_fast.worker.words import (
 
 COMMANDS: Final = Commands("stream")
 
-_SHOWN: Final = 10  # entries of FULL where nobody says how many
+_SHOWN: Final = 10  # the default COUNT of FULL
 _HELP: Final = (
     "XINFO STREAM key [FULL [COUNT count]]",
     "XINFO GROUPS key",
@@ -138,7 +138,7 @@ def _of_consumers(store: Store, value: Stream, words: Words) -> list[Map]:
     ]
 
 
-_XINFO: Final[dict[str, tuple[Any, int, int]]] = {  # with the fewest and most words
+_XINFO: Final[dict[str, tuple[Any, int, int]]] = {  # handler, minimum and maximum word count
     "STREAM": (_of_stream, 3, sys.maxsize),
     "GROUPS": (_of_groups, 3, 3),
     "CONSUMERS": (_of_consumers, 4, 4),

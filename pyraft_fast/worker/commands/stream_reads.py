@@ -1,4 +1,4 @@
-"""XREAD and XREADGROUP: the entries of streams behind an id, or the next ones when they come."""
+"""XREAD and XREADGROUP: return the entries after an id, or wait for new ones."""
 
 from __future__ import annotations
 
@@ -21,33 +21,33 @@ from pyraft_fast.worker.words import Words, integer, option, syntax_error
 
 COMMANDS: Final = Commands("stream")
 
-_NEW: Final = ID_MAX  # `>`: what the group has not read
-_SAMPLES: Final = 4  # entries that are looked at to guess how long an answer is
-_WOKEN_MAX: Final = 1000  # callers that one touch of a stream lets try again
+_NEW: Final = ID_MAX  # `>`: entries that the group has not read yet
+_SAMPLES: Final = 4  # entries sampled to estimate the size of a reply
+_WOKEN_MAX: Final = 1000  # waiting clients that one change to a stream can wake
 
 
 class Asked:
-    """What the words of a command say. A group is the name of one, None for XREAD."""
+    """The parsed arguments. `group` is the group's name, or None for XREAD."""
 
     __slots__ = ("consumer", "group", "ids", "is_pending", "keys", "most", "seconds")
 
     def __init__(self) -> None:
         self.keys: Words = ()
         self.ids: Words = ()
-        self.most = sys.maxsize  # entries of each stream
-        self.seconds: float | None = None  # to wait; 0: for ever, None: not at all
+        self.most = sys.maxsize  # entries per stream
+        self.seconds: float | None = None  # the timeout; 0 waits forever, None does not wait
         self.group: Any = None
         self.consumer: Any = None
-        self.is_pending = True  # what is delivered, until it is acknowledged
+        self.is_pending = True  # entries stay pending until acknowledged; NOACK clears this
 
 
 def _next(name: str, at: int) -> int:
-    """The place of the option behind this one. What lies between may have any name."""
+    """The index of the next option. Arguments are skipped, since they may look like options."""
     return at + (3 if name == "GROUP" else 2 if name == "COUNT" or name == "BLOCK" else 1)
 
 
 def _place(wanted: str, words: Words) -> int:
-    """Where an option stands, or the end."""
+    """The index of an option, or `len(words)` if it is absent."""
     at, name = 1, ""
     while at < len(words) and name != "STREAMS":
         name = option(words[at])
@@ -115,7 +115,7 @@ _KEYS: Final = Keys(behind=lambda words: _place("STREAMS", words))
 
 
 def _last_id(value: Stream | None, word: Any) -> int:
-    """The id behind which XREAD reads; `$`: what is the last one now."""
+    """The id after which XREAD reads. `$` means the current last id."""
     if word == "$":
         return 0 if value is None else value.last_id
     if word == ">":
@@ -129,7 +129,7 @@ def _last_id(value: Stream | None, word: Any) -> int:
 @COMMANDS.read(
     "XREAD [COUNT count] [BLOCK milliseconds] STREAMS key ... id ...",
     "5.0.0",
-    "Returns entries behind an id, or waits for some.",
+    "Returns the entries after an id, or waits for new ones.",
     keys=_KEYS,
 )
 def do_xread(node: Any, words: Words) -> Any:
@@ -154,7 +154,7 @@ def do_xread(node: Any, words: Words) -> Any:
     def room(key: Any, value: Any) -> int:
         return 1 if type(value) is Stream and value.behind(last_ids[key], 1) else 0
 
-    again = [*words[: -len(ids)], *map(shown_id, ids)]  # `$` is what it was when this began
+    again = [*words[: -len(ids)], *map(shown_id, ids)]  # pin `$` to its current value
     return Wait(asked.keys, asked.seconds or None, NIL_ARRAY, room=room, words=again)
 
 
@@ -162,7 +162,7 @@ def do_xread(node: Any, words: Words) -> Any:
 
 
 def _from_id(word: Any) -> int:
-    """The id behind which a consumer reads what is pending, or _NEW."""
+    """The id after which to read the consumer's pending entries, or _NEW."""
     if word == ">":
         return _NEW
     if word == "$":
@@ -195,9 +195,9 @@ def _wait(asked: Asked) -> Any:
     def room(key: Any, value: Any) -> int:
         group = group_of(value, name) if type(value) is Stream else None
         if group is None:
-            return sys.maxsize  # all are told that it is gone
+            return sys.maxsize  # wake everyone, to report that the group is gone
         new = len(value.behind(group.last_id, _WOKEN_MAX))
-        return -(-new // asked.most)  # each takes so many
+        return -(-new // asked.most)  # each client takes up to COUNT entries
 
     def revise(words: Any, look: Any) -> Any:
         for key in asked.keys:
@@ -211,7 +211,7 @@ def _wait(asked: Asked) -> Any:
 
 
 def _nothing_new(node: Any, words: Words) -> Any:
-    """The answer where there is nothing new."""
+    """Answer without the log if there are no new entries."""
     asked = _asked(words, True)
     for _, value, group, from_id in _groups(node.store, asked):
         if from_id != _NEW or value.behind(group.last_id, 1):
@@ -220,9 +220,9 @@ def _nothing_new(node: Any, words: Words) -> Any:
 
 
 def _weight(node: Any, words: Words) -> int:
-    """About as many bytes as there would be, if all entries were like the next ones.
+    """Estimate the size of the reply in bytes, from the next few entries.
 
-    Nobody needs to know it of a few entries, as of single elements (`weights`).
+    A request for only a few entries counts as 0, like those for single elements (`weights`).
     """
     if len(words) > 6 and option(words[4]) == "COUNT" and len(str(words[5])) == 1:
         return 0
@@ -232,7 +232,7 @@ def _weight(node: Any, words: Words) -> int:
         return 0
     total = 0
     for key in asked.keys:
-        value = node.store.data.get(key)  # as it lies there, see `Store.find`
+        value = node.store.data.get(key)  # may be packed; see `Store.find`
         group = value.groups.get(asked.group) if type(value) is Stream else None
         if group is None:
             continue
@@ -280,7 +280,7 @@ def _deliver(store: Store, value: Stream, group: Group, entries: list[Entry], as
 
 
 def _history(store: Store, value: Stream, group: Group, from_id: int, asked: Asked) -> list[Any]:
-    """What a consumer has not acknowledged, delivered once more; nil for entries that are gone."""
+    """Redeliver a consumer's pending entries. Deleted entries come back as nil."""
     consumer = consumer_of(value, group, asked.consumer, store.now_ms)
     found: list[Any] = []
     for entry_id in consumer.pending.between(from_id + 1, None, asked.most):

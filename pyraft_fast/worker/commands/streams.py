@@ -1,7 +1,8 @@
-"""Streams: commands that add, remove and look up entries. See `stream_reads` and `stream_groups`.
+"""Commands that add, remove and look up stream entries. See also `stream_reads` and
+`stream_groups`.
 
-An id that the node chooses comes from the time of the log entry, and is higher than all before it
-in its stream. An empty stream stays, as in Redis.
+A generated id is based on the time of the log entry, and is higher than all earlier ids in its
+stream. An empty stream keeps its key, as in Redis.
 """
 
 from __future__ import annotations
@@ -26,8 +27,8 @@ from pyraft_fast.worker.words import Words, arity_error, integer, option, syntax
 
 COMMANDS: Final = Commands("stream")
 
-_LIMIT: Final = 100 * BLOCK_ENTRIES  # entries that trimming with `~` removes where nobody says it
-_NEXT: Final = -1  # of XADD: the node chooses the id
+_LIMIT: Final = 100 * BLOCK_ENTRIES  # the default LIMIT when trimming with `~`
+_NEXT: Final = -1  # XADD with `*`: generate the id
 
 
 def stream(value: Any) -> Stream | None:
@@ -43,33 +44,33 @@ def shown(entry: Entry) -> list[Any]:
 
 
 class Trim(NamedTuple):
-    """How to trim a stream: to a `length`, or where that is None, up to an id."""
+    """How to trim a stream: down to `length` or, if that is None, up to `least_id`."""
 
     length: int | None
     least_id: int
-    whole: bool  # only whole blocks
-    limit: int  # entries that are removed at most; 0: no limit
+    whole: bool  # remove only whole blocks
+    limit: int  # the most entries to remove; 0 means no limit
 
     def run(self, value: Stream) -> int:
-        """Trim it; returns how many entries went."""
+        """Trim the stream, and return the number of entries removed."""
         return value.trim(*self)
 
 
 class Options(NamedTuple):
-    """What stands between the key and the entry of XADD, or behind the key of XTRIM."""
+    """The options of XADD or XTRIM."""
 
-    end: int  # the place of the first word that is no option
+    end: int  # the index of the first word after the options
     trim: Trim | None
-    makes: bool  # a stream where there is none
-    wanted: int = _NEXT  # the id of the entry
-    is_open: bool = True  # its sequence number is to be found
+    makes: bool  # create the stream if it is missing
+    wanted: int = _NEXT  # the requested id
+    is_open: bool = True  # generate its sequence number
 
 
 _PLAIN: Final = Options(2, None, True)
 
 
 def _options(words: Words, is_add: bool) -> Options:
-    """Raises CommandError as Redis does, also for what is no option of XTRIM."""
+    """Parse the options. Raises Redis' errors, including for an unknown option of XTRIM."""
     name, at, whole, makes = "", 2, False, True
     length, least_id, limit = 0, 0, -1
     wanted = _NEXT, True
@@ -124,13 +125,13 @@ def _trim(
 
 
 def _wanted_id(word: Any) -> tuple[int, bool]:
-    """The id that XADD asks for, and whether its sequence number is to be found."""
+    """The id given to XADD, and whether to generate its sequence number."""
     is_open = type(word) is str and word.endswith("-*")
     return read_id(word[:-2] if is_open else word), is_open
 
 
 def _next_id(value: Stream, wanted: int, is_open: bool, now_ms: int) -> int:
-    """The id of a new entry. Raises CommandError where it would not be higher than the last."""
+    """The id for a new entry. Raises CommandError unless it is higher than the last id."""
     last_id = value.last_id
     if last_id == ID_MAX:
         raise CommandError(
@@ -166,10 +167,10 @@ def do_xadd(node: Any, words: Words) -> Any:
     known = stream(store.find_for_write(key))
     if known is None and not makes:
         return None
-    value = Stream() if known is None else known  # an empty one is false
+    value = Stream() if known is None else known  # not `or`: an empty stream is falsy
     entry_id = _next_id(value, wanted, is_open, store.wall_ms)
     for place, word in enumerate(fields):
-        if type(word) is not str:  # of a call in this process
+        if type(word) is not str:  # in-process calls can pass other types
             fields[place] = str(word)
     value.add(entry_id, fields)
     if trim is not None:

@@ -1,7 +1,7 @@
-"""String commands. A string is a `str`; integers are kept as their digits, as in Redis.
+"""String commands. A string is a `str`, and integers are stored as their digits, as in Redis.
 
-Values that handlers stored as int, float, bool or bytes count as strings too. Lengths and
-offsets are in bytes. A command that is refused has changed nothing.
+Values that handlers stored as int, float, bool or bytes count as strings too. Lengths and offsets
+are in bytes. A command that fails changes nothing.
 """
 
 from __future__ import annotations
@@ -99,14 +99,14 @@ def do_get(node: Any, words: Words) -> Any:
     store: Store = node.store
     if key in store.deadlines and not store.check_ttl(key):
         return None
-    value = store.data.get(key)  # as it lies there, see `Store.find`
+    value = store.data.get(key)  # may be packed; see `Store.find`
     if type(value) is str or value is None:
         return value
     return shown(store.data.live(key))
 
 
 def _weigh_set(node: Any, words: Words) -> int:
-    """Only with GET it answers more than OK."""
+    """Estimate the size of the reply, which is only OK unless GET is given."""
     has_get = any(str(word).upper() == "GET" for word in words[3:])
     return of_old_and_new(node, words) if has_get else 0
 
@@ -149,7 +149,11 @@ def _set_with_options(store: Store, key: Key, words: Words) -> Any:
 
 
 def _read_options(words: Words, at: int, name: str) -> tuple[set[str], str, Any]:
-    """The options of SET or GETEX from word `at` on; the unit and word of the end, or "", None."""
+    """Parse the options of SET or GETEX, starting at word `at`.
+
+    Returns the flags, the expiry unit and the expiry value. Without an expiry, the last two are ""
+    and None.
+    """
     options: set[str] = set()
     unit, when = "", None
     while at < len(words):
@@ -176,12 +180,12 @@ _ALLOWED: Final[dict[str, dict[str, set[str]]]] = {
 }
 
 
-@COMMANDS.write("SETEX key seconds value", "2.0.0", "Sets a string that ends.")
+@COMMANDS.write("SETEX key seconds value", "2.0.0", "Sets a string with a time to live.")
 def do_setex(node: Any, words: Words) -> Any:
     return _set_until(node.store, words, "EX", "setex")
 
 
-@COMMANDS.write("PSETEX key milliseconds value", "2.6.0", "Sets a string that ends.")
+@COMMANDS.write("PSETEX key milliseconds value", "2.6.0", "Sets a string with a time to live.")
 def do_psetex(node: Any, words: Words) -> Any:
     return _set_until(node.store, words, "PX", "psetex")
 
@@ -193,7 +197,7 @@ def _set_until(store: Store, words: Words, unit: str, name: str) -> bool:
     return True
 
 
-@COMMANDS.write("SETNX key value", "1.0.0", "Sets a string whose key is free.", idle=present)
+@COMMANDS.write("SETNX key value", "1.0.0", "Sets a key if it does not exist.", idle=present)
 def do_setnx(node: Any, words: Words) -> int:
     store: Store = node.store
     if store.has_for_write(words[1]):
@@ -236,7 +240,7 @@ def do_getdel(node: Any, words: Words) -> Any:
 @COMMANDS.write(
     "GETEX key [EX seconds] [PX ms] [EXAT time] [PXAT ms-time] [PERSIST]",
     "6.2.0",
-    "Returns a string and sets its end.",
+    "Returns a string and sets its expiry time.",
     weigh=of_old,
     grows=False,
     access="RW",
@@ -323,8 +327,8 @@ def do_strlen(node: Any, words: Words) -> int:
     return find_string(node.store, words[1]).size
 
 
-@COMMANDS.read("SUBSTR key start end", "1.0.0", "Returns some bytes of a string.")
-@COMMANDS.read("GETRANGE key start end", "2.4.0", "Returns some bytes of a string.")
+@COMMANDS.read("SUBSTR key start end", "1.0.0", "Returns part of a string.")
+@COMMANDS.read("GETRANGE key start end", "2.4.0", "Returns part of a string.")
 def do_getrange(node: Any, words: Words) -> str:
     start, end = integer(words[2]), integer(words[3])
     view = find_string(node.store, words[1])
@@ -358,7 +362,7 @@ def do_incr(node: Any, words: Words) -> int:
     key = words[1]
     if key in store.deadlines:
         store.drop_due(key)
-    old = store.data.get(key)  # as it lies there, see `Store.find`
+    old = store.data.get(key)  # may be packed; see `Store.find`
     if old is None:
         store.data[key] = "1"
         return 1

@@ -1,7 +1,7 @@
 """LCS: the longest common subsequence of two strings.
 
-A row of Redis' table differs from cell to cell by 0 or 1, so it is kept as bits, and a whole row is
-made by a few operations on integers (Hyyrö, "Bit-parallel LCS-length computation revisited").
+Adjacent cells in a row of the usual table differ by 0 or 1. We store each row as bits and compute
+it with a few integer operations (Hyyrö, "Bit-parallel LCS-length computation revisited").
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from pyraft_fast.worker.words import Words, integer, option, syntax_error, text
 
 COMMANDS: Final = Commands("string")
 
-# Redis has a table of 4 bytes for each pair, and 512 MB at most. Here a pair takes a bit, but short
-# rows cost as much as longer ones.
+# Redis uses 4 bytes per cell and allows 512 MB. A cell takes one bit here, but every row has a
+# minimum cost, however short it is.
 CELLS_MAX: Final = 128 * 1024 * 1024
 _ROW_CELLS_MIN: Final = 512
 
@@ -25,12 +25,12 @@ _ROW_CELLS_MIN: Final = 512
 class _Options(NamedTuple):
     wants_length: bool
     wants_places: bool
-    has_lengths: bool  # of each match
+    has_lengths: bool  # WITHMATCHLEN
     length_min: int
 
 
 class _Match(NamedTuple):
-    """A stretch that both have, and where it begins in each."""
+    """A run of bytes common to both strings, and its start in each."""
 
     first: int
     second: int
@@ -56,7 +56,7 @@ def _read_options(words: Words) -> _Options:
 
 
 def _rows(short: bytes, long: bytes) -> list[int]:
-    """One for each length of `short`: bit i is 0 where byte i of `long` makes them longer."""
+    """One row per prefix of `short`. Bit i is 0 if byte i of `long` extends the subsequence."""
     places = {
         byte: int(long[::-1].translate(_ONE_OF[byte]), 2) if long else 0 for byte in set(short)
     }
@@ -71,7 +71,7 @@ def _rows(short: bytes, long: bytes) -> list[int]:
 
 
 class _Digits(dict[int, bytes]):
-    """For each byte a table that makes 1 of it and 0 of all others."""
+    """For each byte, a translation table that maps it to "1" and every other byte to "0"."""
 
     def __missing__(self, byte: int) -> bytes:
         table = bytearray(b"0" * 256)
@@ -84,13 +84,13 @@ _ONE_OF: Final = _Digits()
 
 
 def _matches(first: bytes, second: bytes) -> list[_Match]:
-    """The stretches of a longest common subsequence, from the end, those that Redis chooses."""
+    """The runs of the longest common subsequence that Redis would choose, last run first."""
     is_swapped = len(first) > len(second)
     short, long = (second, first) if is_swapped else (first, second)
     tables = [row.to_bytes(len(long) // 8 + 1, "little") for row in _rows(short, long)]
     found: list[_Match] = []
-    run = 0  # length of the stretch that is being walked through
-    at, to = len(short), len(long)  # behind the bytes that are looked at
+    run = 0  # the length of the current run
+    at, to = len(short), len(long)  # one past the bytes being compared
     here = _count(tables[at], to)  # the length for short[:at] and long[:to]
     above = _count(tables[at - 1], to) if at else 0  # for short[: at - 1] and long[:to]
     while at and to:
@@ -102,7 +102,8 @@ def _matches(first: bytes, second: bytes) -> list[_Match]:
                 found.append(_Match(to, at, run) if is_swapped else _Match(at, to, run))
                 run = 0
             left = here - _step(tables[at], to)
-            if above < left or (above == left and not is_swapped):  # Redis shortens the second
+            # On a tie, Redis steps back in the second string.
+            if above < left or (above == left and not is_swapped):
                 above -= _step(tables[at - 1], to)
                 to, here = to - 1, left
                 continue
@@ -114,12 +115,12 @@ def _matches(first: bytes, second: bytes) -> list[_Match]:
 
 
 def _step(table: bytes, to: int) -> int:
-    """1 where the byte before `to` makes the subsequence longer."""
+    """1 if the byte before `to` extends the subsequence, otherwise 0."""
     return 1 - (table[(to - 1) >> 3] >> ((to - 1) & 7) & 1)
 
 
 def _count(table: bytes, to: int) -> int:
-    """The length of the subsequence with the first `to` bytes."""
+    """The length of the subsequence within the first `to` bytes."""
     row = int.from_bytes(table[: (to + 7) >> 3], "little") & ((1 << to) - 1)
     return to - row.bit_count()
 

@@ -25,7 +25,7 @@ NO_ATTRIBUTE: Final = "attr does not exists"
 EXISTS: Final = "node or attr is already exists"
 NO_OVERWRITE: Final = "can not overwrite node"
 ROOT: Final = "the root has no attributes and cannot be made or removed"
-NESTING: Final = NESTING_MAX - 4  # room for what a snapshot wraps around
+NESTING: Final = NESTING_MAX - 4  # a snapshot adds levels of its own
 
 
 def _names(path: Any) -> list[str]:
@@ -55,9 +55,9 @@ def _node(store: Any, names: list[str], write: bool = False) -> Any:
 
 
 def _checked(value: Any, depth: int, kind: type[dict[str, Any]] = TreeNode) -> Any:
-    """A parsed JSON value as it is stored; objects inside lists become plain dicts.
+    """Convert parsed JSON to its stored form. Objects inside lists become plain dicts.
 
-    Raises CommandError for what no snapshot can hold.
+    Raises CommandError for values that a snapshot cannot hold.
     """
     if depth > NESTING:
         raise CommandError(f"JSON is nested deeper than {NESTING}")
@@ -65,7 +65,7 @@ def _checked(value: Any, depth: int, kind: type[dict[str, Any]] = TreeNode) -> A
         return _word(value)
     if isinstance(value, dict):
         entries = ((_word(name), _checked(item, depth + 1, kind)) for name, item in value.items())
-        return kind(entries)  # of names that have become equal the last one wins, as in JSON
+        return kind(entries)  # if normalized names collide, the last one wins, as in JSON
     if isinstance(value, list):
         return [_checked(item, depth + 1, dict) for item in value]
     if isinstance(value, int) and not is_int64(value):
@@ -74,7 +74,7 @@ def _checked(value: Any, depth: int, kind: type[dict[str, Any]] = TreeNode) -> A
 
 
 def _word(value: str) -> str:
-    """A text of JSON as the log and snapshots give it back: escapes can spell what no word is."""
+    """Normalize a JSON string, whose escapes can spell a str that would not survive a snapshot."""
     if value.isascii():
         return value
     try:
@@ -88,7 +88,7 @@ def _refuse_constant(name: str) -> Any:
 
 
 def _entries(words: Words, depth: int) -> TreeNode:
-    """What the words behind the path say: one JSON object, or attribute and value pairs."""
+    """Parse the words after the path: one JSON object, or pairs of attribute and value."""
     rest = words[2:]
     if len(rest) != 1:
         if len(rest) % 2:
@@ -144,7 +144,7 @@ def do_tls(node: Any, words: Words) -> list[str]:
     return [key for key in store.live_keys() if isinstance(store.data[key], TreeNode)]
 
 
-@COMMANDS.write("TMK path [attribute value ...]", "0.1.0", "Makes a tree node.")
+@COMMANDS.write("TMK path [attribute value ...]", "0.1.0", "Creates a tree node.")
 def do_tmk(node: Any, words: Words) -> bool:
     names = _names(words[1])
     store = node.store

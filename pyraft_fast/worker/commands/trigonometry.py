@@ -1,9 +1,8 @@
-"""Sine, cosine and arcsine that are the same on every machine, to the last bit.
+"""Sine, cosine and arcsine that give bit-identical results on every machine.
 
-Those of C differ between processors and libraries. What is stored must not, so these are made of
-additions, multiplications, divisions and square roots, whose results IEEE 754 decides. The
-polynomials are those of fdlibm (k_sin.c, k_cos.c, e_asin.c); errors are below two units of the last
-place.
+C's versions vary between processors and libraries, but stored values must not. These use only
+addition, multiplication, division and square roots, which IEEE 754 defines exactly. The polynomials
+come from fdlibm (k_sin.c, k_cos.c, e_asin.c), and the error is below 2 ulp.
 """
 
 from __future__ import annotations
@@ -13,11 +12,11 @@ from typing import Final
 
 _HALF_PI: Final = pi / 2
 _QUARTER_PI: Final = pi / 4
-_HALF_PI_REST: Final = 6.123233995736766e-17  # what a double cannot hold of it
+_HALF_PI_REST: Final = 6.123233995736766e-17  # the part of pi/2 that a double cannot hold
 
 
 def _sin(x: float) -> float:
-    """Of -pi/4 to pi/4."""
+    """The sine, for x from -pi/4 to pi/4."""
     z = x * x
     r = 8.33333333332248946124e-03 + z * (
         -1.98412698298579493134e-04
@@ -31,7 +30,7 @@ def _sin(x: float) -> float:
 
 
 def _cos(x: float) -> float:
-    """Of -pi/4 to pi/4."""
+    """The cosine, for x from -pi/4 to pi/4."""
     z = x * x
     r = z * (
         4.16666666666666019037e-02
@@ -55,7 +54,7 @@ def _cos(x: float) -> float:
 
 
 def _folded(x: float) -> tuple[float, bool]:
-    """The angle from 0 to pi/2 with the same sine and, but for its sign, the same cosine."""
+    """Reduce an angle to the range 0 to pi/2, and tell whether its cosine changed sign."""
     size = abs(remainder(x, 2 * pi))
     if size <= _HALF_PI:
         return size, False
@@ -79,7 +78,7 @@ def cos(x: float) -> float:
 
 
 def asin(x: float) -> float:
-    """The angle from -pi/2 to pi/2 that has a sine; that of 1 for what is above 1."""
+    """The arcsine, from -pi/2 to pi/2. The input is clamped to the range -1 to 1."""
     size = abs(x)
     if size >= 1:
         return _HALF_PI if x > 0 else -_HALF_PI

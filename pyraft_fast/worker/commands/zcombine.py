@@ -1,7 +1,7 @@
-"""Sorted sets made of others: unions, intersections, differences, and ranges that are stored.
+"""Commands that build sorted sets from others: union, intersection, difference and ZRANGESTORE.
 
-Plain sets take part with scores of 1. Scores are added from the smallest set to the largest, as in
-Redis: the order decides the last digit of a sum.
+Members of plain sets have a score of 1. Scores are added from the smallest set to the largest, as
+in Redis, because the order affects the last digit of a sum.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ COMMANDS: Final = Commands("sorted-set")
 Scores = Mapping[Any, float]
 Aggregate = Callable[[float, float], float]
 
-REPEATED_MAX: Final = 1_000_000  # members of sets that a command names again: about half a second
+REPEATED_MAX: Final = 1_000_000  # members of sets that a command repeats: about half a second
 
 
 class _Plain(Mapping[Any, float]):
-    """The members of a plain set, as they take part."""
+    """A plain set, viewed as members with a score of 1."""
 
     __slots__ = ("_members",)
 
@@ -55,7 +55,7 @@ class _Options(NamedTuple):
     weights: list[float]
     aggregate: Aggregate
     has_scores: bool
-    limit: int  # 0: none
+    limit: int  # 0 means no limit
 
 
 def _sum(one: float, other: float) -> float:
@@ -75,7 +75,7 @@ _AGGREGATES: Final[dict[str, Aggregate]] = {"SUM": _sum, "MIN": _min, "MAX": _ma
 
 
 def _scores(value: Any) -> Scores:
-    """Members with scores of what lies under a key. Raises WrongType."""
+    """A stored value as a mapping from members to scores. Raises WrongType."""
     if value is None:
         return {}
     if type(value) is SortedSet:
@@ -86,7 +86,7 @@ def _scores(value: Any) -> Scores:
 
 
 def _read_keys(words: Words, at: int) -> tuple[Words, Words]:
-    """The keys whose number is at `at`, and the options behind them."""
+    """Split the words into keys and options. Word `at` is the number of keys."""
     count = integer(words[at])
     if count < 1:
         name = str(words[0]).lower()
@@ -97,7 +97,7 @@ def _read_keys(words: Words, at: int) -> tuple[Words, Words]:
 
 
 def _read_options(rest: Words, count: int, allowed: frozenset[str]) -> _Options:
-    """What stands behind `count` keys."""
+    """Parse the options that follow `count` keys."""
     weights, has_scores, limit = [1.0] * count, False, 0
     aggregate: Aggregate = _sum
     at = 0
@@ -153,16 +153,16 @@ def _inter(sources: list[_Source], aggregate: Aggregate) -> dict[Any, float]:
 
 
 def _operands(find: Callable[[Key], Any], keys: Words) -> dict[Key, Scores]:
-    """What lies under each key, each once."""
+    """The members and scores at each distinct key."""
     return {key: _scores(find(key)) for key in dict.fromkeys(keys)}
 
 
 def _combined(
     find: Callable[[Key], Any], words: Words, at: int, combine: Callable[..., dict[Any, float]]
 ) -> tuple[SortedSet, bool]:
-    """The union or intersection that a command asks for, and whether it wants scores.
+    """Compute the union or intersection, and tell whether WITHSCORES was given.
 
-    A short command may name one large set again and again, so that is bounded.
+    A short command can name the same large set many times, so repeats are limited.
     """
     keys, rest = _read_keys(words, at)
     known = _operands(find, keys)
@@ -192,7 +192,7 @@ def _difference(
     options = _read_options(rest, len(keys), allowed)
     first, others = known[keys[0]], [known[key] for key in dict.fromkeys(keys[1:])]
     kept = dict(first)
-    for other in others:  # the shorter side is walked
+    for other in others:  # iterate over the smaller side
         if len(other) < len(kept):
             for member in other:
                 kept.pop(member, None)
@@ -210,7 +210,7 @@ def _reply(result: SortedSet, has_scores: bool) -> Any:
 @COMMANDS.read(
     "ZUNION numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]",
     "6.2.0",
-    "Members of any of the sets.",
+    "Returns the union of sets.",
 )
 def do_zunion(node: Any, words: Words) -> Any:
     return _reply(*_combined(node.store.find, words, 1, _union))
@@ -219,13 +219,13 @@ def do_zunion(node: Any, words: Words) -> Any:
 @COMMANDS.read(
     "ZINTER numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]",
     "6.2.0",
-    "Members that all sets share.",
+    "Returns the intersection of sets.",
 )
 def do_zinter(node: Any, words: Words) -> Any:
     return _reply(*_combined(node.store.find, words, 1, _inter))
 
 
-@COMMANDS.read("ZDIFF numkeys key ... [WITHSCORES]", "6.2.0", "Members of the first set alone.")
+@COMMANDS.read("ZDIFF numkeys key ... [WITHSCORES]", "6.2.0", "Returns the difference of sets.")
 def do_zdiff(node: Any, words: Words) -> Any:
     return _reply(*_difference(node.store.find, words, 1, frozenset({"WITHSCORES"})))
 
@@ -266,7 +266,7 @@ def do_zdiffstore(node: Any, words: Words) -> int:
     return store.put_result(words[1], _difference(store.find_for_write, words, 2, frozenset())[0])
 
 
-@COMMANDS.read("ZINTERCARD numkeys key ... [LIMIT limit]", "7.0.0", "Counts what all sets share.")
+@COMMANDS.read("ZINTERCARD numkeys key ... [LIMIT limit]", "7.0.0", "Counts the common members.")
 def do_zintercard(node: Any, words: Words) -> int:
     keys, rest = _read_keys(words, 1)
     known = _operands(node.store.find, keys)

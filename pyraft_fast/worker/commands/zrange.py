@@ -1,6 +1,6 @@
-"""Ranges of sorted sets, by rank, by score and by lexical order: reading, counting, removing.
+"""Reads, counts and removes ranges of a sorted set by rank, score or lexical order.
 
-Every range is turned into (start, stop) places first; the rest is the same for all commands.
+Every range is first converted to (start, stop) ranks, so the commands share the remaining code.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _NOT_LEX: Final = "min or max not valid string range item"
 
 
 class _Bound(NamedTuple):
-    """One end of a range; `open` leaves the value itself out."""
+    """One end of a range. An `open` bound excludes the value itself."""
 
     value: Any
     open: bool
@@ -58,7 +58,7 @@ def _score_bound(word: Any) -> _Bound:
 
 
 def _loose_number(text: str) -> float:
-    """A score as Redis reads it in ranges: up to a NUL, nothing is 0, too large is infinite."""
+    """Parse a score bound as Redis does: it ends at a NUL, empty is 0, and overflow is infinite."""
     text = text.partition("\0")[0]
     if not text:
         return 0.0
@@ -69,7 +69,7 @@ def _loose_number(text: str) -> float:
     except CommandError:
         if _DECIMAL.fullmatch(text):
             return float(text)
-        if _HEXADECIMAL.fullmatch(text):  # too large, or `number` had read it
+        if _HEXADECIMAL.fullmatch(text):  # it overflowed, or `number` would have accepted it
             return -inf if text.lstrip().startswith("-") else inf
         raise
 
@@ -100,7 +100,7 @@ def _lex_places(value: SortedSet, low: _Bound, high: _Bound) -> tuple[int, int]:
 
 
 def _read_options(words: Words, by: str, backwards: bool, modern: bool) -> _Options:
-    """The words behind min and max; `modern` allows ZRANGE's BYSCORE, BYLEX and REV."""
+    """Parse the words after min and max. `modern` allows ZRANGE's BYSCORE, BYLEX and REV."""
     scores, offset, count, chosen, turned = False, 0, -1, not modern, not modern
     at = 4
     while at < len(words):
@@ -183,13 +183,15 @@ def do_zrange(node: Any, words: Words) -> Any:
     return _range(node, words, "RANK", backwards=False, modern=True)
 
 
-@COMMANDS.read("ZREVRANGE key start stop [WITHSCORES]", "1.2.0", "Range from the highest score.")
+@COMMANDS.read("ZREVRANGE key start stop [WITHSCORES]", "1.2.0", "Returns a range in reverse.")
 def do_zrevrange(node: Any, words: Words) -> Any:
     return _range(node, words, "RANK", backwards=True)
 
 
 @COMMANDS.read(
-    "ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]", "1.0.5", "Range by score."
+    "ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]",
+    "1.0.5",
+    "Returns a range by score.",
 )
 def do_zrangebyscore(node: Any, words: Words) -> Any:
     return _range(node, words, "SCORE", backwards=False)
@@ -198,18 +200,22 @@ def do_zrangebyscore(node: Any, words: Words) -> Any:
 @COMMANDS.read(
     "ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]",
     "2.2.0",
-    "Range by score, down.",
+    "Returns a range by score, in reverse.",
 )
 def do_zrevrangebyscore(node: Any, words: Words) -> Any:
     return _range(node, words, "SCORE", backwards=True)
 
 
-@COMMANDS.read("ZRANGEBYLEX key min max [LIMIT offset count]", "2.8.9", "Range by bytes.")
+@COMMANDS.read("ZRANGEBYLEX key min max [LIMIT offset count]", "2.8.9", "Returns a lexical range.")
 def do_zrangebylex(node: Any, words: Words) -> Any:
     return _range(node, words, "LEX", backwards=False)
 
 
-@COMMANDS.read("ZREVRANGEBYLEX key max min [LIMIT offset count]", "2.8.9", "Range by bytes, down.")
+@COMMANDS.read(
+    "ZREVRANGEBYLEX key max min [LIMIT offset count]",
+    "2.8.9",
+    "Returns a lexical range in reverse.",
+)
 def do_zrevrangebylex(node: Any, words: Words) -> Any:
     return _range(node, words, "LEX", backwards=True)
 
@@ -243,9 +249,7 @@ def _remove(store: Store, key: Key, value: SortedSet, start: int, stop: int) -> 
     return removed
 
 
-@COMMANDS.write(
-    "ZREMRANGEBYRANK key start stop", "2.0.0", "Removes a range of places.", grows=False
-)
+@COMMANDS.write("ZREMRANGEBYRANK key start stop", "2.0.0", "Removes a range of ranks.", grows=False)
 def do_zremrangebyrank(node: Any, words: Words) -> int:
     first, last = integer(words[2]), integer(words[3])
     value = zset(node.store.find_for_write(words[1]))

@@ -1,7 +1,7 @@
-"""Sorted set commands that write, and the lookups of single members. Ranges are in zrange.py.
+"""Sorted set writes and single-member lookups. Ranges are in `zrange`.
 
-Ties are ordered by the members' bytes, so nothing here depends on the order of arrival. A
-sorted set whose last member goes is removed.
+Equal scores are ordered by the members' bytes, so insertion order never matters. Removing the last
+member removes the key.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from pyraft_fast.worker.words import (
 
 COMMANDS: Final = Commands("sorted-set")
 
-_LOOKED_UP_MAX: Final = 100  # one in so many members by its place; for more all are listed
+_LOOKED_UP_MAX: Final = 100  # look up by rank up to 1 member in this many; beyond that, list all
 _ZADD_OPTIONS: Final = frozenset({"NX", "XX", "GT", "LT", "CH", "INCR"})
 
 
@@ -59,7 +59,7 @@ def do_zadd(node: Any, words: Words) -> Any:
 
 
 def _zadd_options(words: Words) -> tuple[set[str], int]:
-    """The options of ZADD and the place of the first score."""
+    """The options of ZADD, and the index of the first score."""
     at = 2
     options: set[str] = set()
     while at < len(words) and option(words[at]) in _ZADD_OPTIONS:
@@ -114,7 +114,7 @@ def _allowed(options: set[str], old: float | None, score: float) -> bool:
 @COMMANDS.write("ZINCRBY key increment member", "1.2.0", "Adds to a score.", access="RW")
 def do_zincrby(node: Any, words: Words) -> float:
     store, key, member = node.store, words[1], words[3]
-    if option(words[2]) in _ZADD_OPTIONS:  # it is ZADD with INCR, in Redis
+    if option(words[2]) in _ZADD_OPTIONS:  # Redis parses it as ZADD with INCR
         raise syntax_error()
     amount = number(words[2])
     value = zset(store.find_for_write(key)) or SortedSet()
@@ -163,13 +163,13 @@ def do_zcard(node: Any, words: Words) -> int:
     return 0 if value is None else len(value)
 
 
-@COMMANDS.read("ZRANK key member", "2.0.0", "Place from the lowest score.")
+@COMMANDS.read("ZRANK key member", "2.0.0", "Returns a member's rank from the lowest score.")
 def do_zrank(node: Any, words: Words) -> int | None:
     value = zset(node.store.find(words[1]))
     return None if value is None else value.rank(words[2])
 
 
-@COMMANDS.read("ZREVRANK key member", "2.0.0", "Place from the highest score.")
+@COMMANDS.read("ZREVRANK key member", "2.0.0", "Returns a member's rank from the highest score.")
 def do_zrevrank(node: Any, words: Words) -> int | None:
     value = zset(node.store.find(words[1]))
     rank = None if value is None else value.rank(words[2])
@@ -245,7 +245,7 @@ def do_zrandmember(node: Any, words: Words) -> Any:
 
 
 @COMMANDS.read(
-    "ZSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Walks through members.", pages=True
+    "ZSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over members.", pages=True
 )
 def do_zscan(node: Any, words: Words) -> list[Any]:
     store: Store = node.store
@@ -259,5 +259,5 @@ def do_zscan(node: Any, words: Words) -> list[Any]:
     reply: list[Any] = []
     for member in members:
         if matches(member):
-            reply += (member, float_digits(value.scores[member]))  # a text in RESP3, too
+            reply += (member, float_digits(value.scores[member]))  # a string even in RESP3
     return [str(after), reply]

@@ -1,8 +1,8 @@
-"""Work on the store that nobody waits for: done bit by bit, between what clients ask for.
+"""Background work on the store, done in small steps between client requests.
 
-Each chore is a function that does some milliseconds of work, and returns whether there is more. It
-changes nothing that a handler could notice. Whoever runs the store calls `do_some` now and then
-while there are any; `wake` is called when there is a first one.
+A chore is a function that works for a few milliseconds and returns whether it has more to do. It
+must not change anything that a handler could notice. `wake` is called when the first chore is
+queued. The store's owner then calls `do_some` periodically until none are left.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ Chore = Callable[[], bool]
 
 
 class Chores:
-    """Chores that wait, and take turns."""
+    """A round-robin queue of chores."""
 
     __slots__ = ("_waiting", "wake")
 
@@ -23,7 +23,7 @@ class Chores:
         self.wake: Callable[[], object] | None = None
 
     def add(self, chore: Chore) -> None:
-        """Let it be done; nothing happens if it waits already."""
+        """Queue a chore, unless it is already queued."""
         if chore in self._waiting:
             return
         self._waiting.append(chore)
@@ -31,7 +31,7 @@ class Chores:
             self.wake()
 
     def do_some(self) -> bool:
-        """A step of the chore whose turn it is; returns whether any are left."""
+        """Run one step of the next chore, and return whether any chores are left."""
         if self._waiting:
             chore = self._waiting.popleft()
             if chore():

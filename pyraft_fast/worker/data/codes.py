@@ -1,11 +1,11 @@
-"""Values of keys as plain msgpack data and back, so that a snapshot restores the same state.
+"""Converts stored values to plain msgpack data and back, so a snapshot restores the same state.
 
-A value becomes (type code, plain value). Plain means None, bool, int, float, str, bytes, and
-lists and dicts of those. What a user's handler stored besides, such as a tuple, a set of ours
-inside a dict or deep nesting, is written as one flat list of tags, counts and leaves. Order is
-kept wherever it can decide a result.
+A value becomes (type code, plain value). Plain means None, bool, int, float, str, bytes, and lists
+and dicts of those. Anything else that a handler stored, such as a tuple, a RedisSet inside a dict
+or a deeply nested value, is written as a flat list of tags, counts and leaves. Order is preserved
+wherever it can affect a result.
 
-A built-in `set` is refused: its order differs from process to process.
+A built-in `set` is refused, because its order differs between processes.
 """
 
 from __future__ import annotations
@@ -28,24 +28,24 @@ SET: Final = 4
 SORTED_SET: Final = 5
 TREE: Final = 6
 TAGGED: Final = 7
-SCRIPT: Final = 8  # a text that EVALSHA finds, not a key
+SCRIPT: Final = 8  # a cached script for EVALSHA, not a key
 WATCH: Final = 9  # the keys that a client watches; see `watches`
 STREAM: Final = 10
-DATABASE: Final = 11  # the number of a database, which has the items behind this one
-LIBRARY: Final = 12  # the code of a library of functions, and what it has; see `libraries`
+DATABASE: Final = 11  # the database that the following items belong to
+LIBRARY: Final = 12  # a function library's code and contents; see `libraries`
 KEYLESS: Final = frozenset({SCRIPT, WATCH, LIBRARY})
 
 _LEAVES: Final = frozenset({type(None), bool, int, float, str, bytes})
-_KEYS: Final = frozenset({int, str, bytes})  # of dicts, as the codec takes them
-STEP_VALUES: Final = 4096  # of a list, an even number
+_KEYS: Final = frozenset({int, str, bytes})  # the dict keys that the codec accepts
+STEP_VALUES: Final = 4096  # list items thawed per step; must be even
 _NESTING_MAX: Final = 100
-_PLAIN_NESTING_MAX: Final = 20  # below limits.NESTING_MAX, with room for what files wrap around
+_PLAIN_NESTING_MAX: Final = 20  # below limits.NESTING_MAX, since files add levels of their own
 # Tags inside TAGGED values
 _LEAF, _PLAIN_LIST, _TUPLE, _RAFT_LIST, _DICT, _TREE, _SET, _ZSET, _STREAM = range(9)
 
 
 def is_plain(value: Any, depth: int = 0) -> bool:
-    """Whether msgpack gives back exactly `value`."""
+    """Whether `value` survives a round trip through msgpack unchanged."""
     kind = type(value)
     if kind in _LEAVES:
         return True
@@ -59,7 +59,7 @@ def is_plain(value: Any, depth: int = 0) -> bool:
 
 
 def freeze(value: Any) -> tuple[int, Any]:
-    """Turn a value into (type code, plain value). Raises CommandError when it has no form."""
+    """Convert a value to (type code, plain value). Raises CommandError if it cannot be stored."""
     kind = type(value)
     if kind is str:
         return PLAIN, value
@@ -82,7 +82,7 @@ def freeze(value: Any) -> tuple[int, Any]:
 
 
 def thaw(code: int, value: Any) -> Any:
-    """The value that `freeze` was given. Raises StorageError for an unknown code or shape."""
+    """The inverse of `freeze`. Raises StorageError for an unknown code or a malformed value."""
     if code in (PLAIN, HASH):
         return value
     try:
@@ -104,7 +104,7 @@ def thaw(code: int, value: Any) -> Any:
 
 
 def thaw_in_steps(code: int, value: Any) -> Generator[None, None, Any]:
-    """As `thaw`, of sets, sorted sets and streams with a pause after some members."""
+    """Like `thaw`, but yields regularly while it builds a set, sorted set or stream."""
     steps = _IN_STEPS.get(code)
     if steps is None or type(value) is not list:
         return thaw(code, value)
@@ -140,7 +140,7 @@ _IN_STEPS: Final[dict[int, Callable[[list[Any]], Generator[None, None, Any]]]] =
 
 
 def clone(value: Any) -> Any:
-    """A copy that shares nothing mutable with `value`. Raises CommandError when it has no form."""
+    """Make a deep copy. Raises CommandError if the value cannot be stored."""
     kind = type(value)
     if kind in _LEAVES:
         return value
@@ -224,7 +224,7 @@ _MAPPINGS: Final = ((_DICT, dict), (_TREE, TreeNode))
 
 
 def _untag(parts: Iterator[Any]) -> Any:
-    """The next value of a flat list that `_tag` made. Raises ValueError when it is malformed."""
+    """Read the next value from the output of `_tag`. Raises ValueError if it is malformed."""
     try:
         tag, payload = next(parts), next(parts)
         if tag == _LEAF:
@@ -241,7 +241,7 @@ def _untag(parts: Iterator[Any]) -> Any:
             if tag == known:
                 return mapping([(_untag(parts), _untag(parts)) for _ in range(payload)])
     except StopIteration:
-        raise ValueError("it ends early") from None
+        raise ValueError("it is truncated") from None
     raise ValueError(f"unknown tag {tag!r}")
 
 
@@ -249,5 +249,5 @@ def _untag_whole(flat: list[Any]) -> Any:
     parts = iter(flat)
     value = _untag(parts)
     if next(parts, parts) is not parts:
-        raise ValueError("it goes on behind its end")
+        raise ValueError("it has trailing data")
     return value

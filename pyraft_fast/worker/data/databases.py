@@ -1,15 +1,15 @@
-"""Databases 1 and up: each is a store of its own, beside that of database 0.
+"""The databases other than 0, each of which is a separate Store.
 
-In the log a command of another database is that of a worker at a negative offset: the one at -3
-works in database 3. No worker can have such an offset, so releases that know of no other databases
-would name it and stop; at level 1 of the agreement there are none.
+The log marks a command's database with a negative worker offset: -3 means database 3. No real
+worker has such an offset, so a release without databases would report it and stop. Agreement level
+1 therefore has only database 0.
 
-Its handler finds the database's store in the place of the node's, and nothing else is different.
-What databases share, such as the time, a store gets when it is entered. A program's own handlers
-are not called like that: `node.data` is database 0.
+A handler simply sees its database's store as `node.store`. Shared state, such as the time, is
+copied into a store when it is entered. A program's own handlers are not redirected: `node.data` is
+always database 0.
 
-A store with a name instead of a number holds what belongs to the program or the system, such as the
-state of `machines`. No client can select it, and neither FLUSHALL nor INFO know of it.
+A store with a name instead of a number belongs to the program or the system, and holds things like
+the state of `machines`. Clients cannot select it, and FLUSHALL and INFO ignore it.
 """
 
 from __future__ import annotations
@@ -30,20 +30,20 @@ from pyraft_fast.worker.words import int32
 if TYPE_CHECKING:
     from pyraft_fast.worker.data.store import Store
 
-LEVEL: Final = 2  # of the agreement that has other databases
-COUNT: Final = "databases"  # name of an entry from `agreement.SYSTEM_OFFSET`
-COUNT_FIRST: Final = 16  # of databases, where no entry says otherwise
-Number: TypeAlias = int | str  # or the name of a store that no client can select
+LEVEL: Final = 2  # the agreement level that introduced databases
+COUNT: Final = "databases"  # the name of an entry at `agreement.SYSTEM_OFFSET`
+COUNT_FIRST: Final = 16  # the number of databases until an entry changes it
+Number: TypeAlias = int | str  # a str names a store that clients cannot select
 T = TypeVar("T")
 
 
 def name_in(name: str, number: Number) -> str:
-    """What a command is called that changes this database: in digests, and where it fails."""
+    """A command's name together with its database, for digests and failure reports."""
     return f"{name} in database {number}" if isinstance(number, int) else f"{name} in {number}"
 
 
 def _order(number: Number) -> tuple[int, str]:
-    """Numbers first."""
+    """A sort key that puts numbers before names."""
     return (number, "") if isinstance(number, int) else (DATABASES_MAX, number)
 
 
@@ -53,7 +53,7 @@ def database_at(offset: int) -> int:
 
 
 class Inside:
-    """A node as its handlers see it that work in another database than 0."""
+    """The node as a handler sees it in a database other than 0."""
 
     __slots__ = ("outside", "store")
 
@@ -66,13 +66,13 @@ class Inside:
 
 
 def inside(node: Any, number: int) -> Any:
-    """The same node for who works in this database."""
+    """A view of the node whose store is database `number`."""
     outside = node.outside if isinstance(node, Inside) else node
     return Inside(outside, outside.store.databases.enter(number)) if number else outside
 
 
 def within(function: Callable[..., Any], number: int) -> Callable[..., Any]:
-    """A handler that works in this database, wherever it is called."""
+    """Wrap a handler so that it always runs in database `number`."""
 
     def handler(node: Any, words: Any) -> Any:
         return function(inside(node, number), words)
@@ -82,32 +82,32 @@ def within(function: Callable[..., Any], number: int) -> Callable[..., Any]:
 
 
 def select(node: Any, word: Any) -> Any:
-    """The same node for a script that selects a database. Raises CommandError."""
+    """The view of the node after a script calls SELECT. Raises CommandError."""
     return inside(node, node.store.databases.find(word))
 
 
 def run_apart(node: Any, function: Callable[..., Any], words: Any) -> Any:
-    """Run a command of a script in another database than the script's own."""
+    """Run a script's command in a database other than the one the script started in."""
     store = node.store
     return store.databases.change(store.number, str(words[0]), lambda _: function(node, words))
 
 
 def do_count(node: Any, words: Any) -> None:
-    """Entry `COUNT number`: from here on there are so many databases. Keys beyond stay."""
+    """Apply `COUNT number`, which sets the number of databases. Higher ones keep their keys."""
     node.store.databases.count = words[1]
 
 
 class _Part(NamedTuple):
-    """What `Noted` wants to know of a handler."""
+    """The attributes that `Noted` needs from a handler's row."""
 
     name: str
     function: Callable[..., Any]
     failure: Any = None
-    tally: None = None  # it counts with the command that it is part of
+    tally: None = None  # statistics go to the enclosing command
 
 
 class Databases:
-    """All databases of one node. The stores of those that were never entered are not there."""
+    """All databases of one node. Each store is created when it is first entered."""
 
     __slots__ = (
         "_main",
@@ -124,21 +124,21 @@ class Databases:
     def __init__(self, main: Store, others: dict[Number, Store]) -> None:
         self._main = main
         self._others = others
-        self.count = COUNT_FIRST  # that commands may name: the same on all nodes
+        self.count = COUNT_FIRST  # how many can be selected; the same on every node
         self.expired_keys = 0  # for INFO; stores with a name are not counted
         self.is_noting = False  # the entry being applied is digested
-        self.once: Any = None  # the writes that came by RAFT.ONCE; see `once`
+        self.once: Any = None  # the record of writes sent with RAFT.ONCE; see `once`
         self.users = Users(self)
         self.gate = Gate()
-        # Of a program's commands whose first word is a key of a store with a name: its data.
+        # For program commands whose first argument is a key in a named store: that store's data.
         self.first_keys: dict[str, Any] = {}
 
     def __len__(self) -> int:
-        """How many were ever entered."""
+        """The number of stores that have been created."""
         return 1 + len(self._others)
 
     def enter(self, number: Number) -> Store:
-        """The store of a database, at the time that database 0 is at."""
+        """Return a database's store, with its time and level copied from database 0."""
         main = self._main
         if not number:
             return main
@@ -153,22 +153,22 @@ class Databases:
         return self.enter(database_at(offset))
 
     def others(self) -> Iterator[Store]:
-        """All but database 0, by their numbers, then those with names.
+        """All stores except database 0: numbered ones in order, then named ones.
 
-        Which of them were ever entered differs from node to node: an empty one is as none.
+        Nodes differ in which stores they have created, so treat an empty store like a missing one.
         """
         return map(self.enter, sorted(self._others, key=_order))
 
     def all(self) -> Iterator[Store]:
-        """The same with database 0 in front."""
+        """Database 0, followed by `others`."""
         return chain((self._main,), self.others())
 
     def selectable(self) -> Iterator[Store]:
-        """Those that a client can select."""
+        """The stores that a client can select."""
         return (store for store in self.all() if isinstance(store.number, int))
 
     def find(self, word: Any, invalid: str = "") -> int:
-        """The number of a database in a command. Raises CommandError."""
+        """Parse a database number. Raises CommandError."""
         try:
             number = int32(word)
         except CommandError as error:
@@ -178,12 +178,12 @@ class Databases:
         return number
 
     def check(self, number: Number) -> None:
-        """Raise CommandError for a database that no command may change yet."""
+        """Raise CommandError if the agreement level does not allow writes to this database yet."""
         if number and self._main.level < LEVEL:
             raise CommandError(f"database {number} is not in use yet: SELECT tells what is missing")
 
     def change(self, number: Number, name: str, run: Callable[[Store], T]) -> T:
-        """Do a part of a command in another database than its own; digests have it, too."""
+        """Run part of a command in another database, and include its changes in the digests."""
         self.check(number)
         store = self.enter(number)
         if not self.is_noting or store.notes.on:
@@ -193,7 +193,7 @@ class Databases:
         return changed
 
     def exchange(self, one: int, other: int) -> None:
-        """Let two databases have each other's keys."""
+        """Swap the keys of two databases."""
 
         def swap(store: Store) -> None:
             self.change(other, "swapdb", store.exchange)
@@ -208,7 +208,7 @@ class Databases:
                 self.change(other.number, "flushall", lambda store: store.flush())
 
     def take_notes(self) -> list[Any]:
-        """What the notes of all have, as `Notes.take` of one."""
+        """The combined result of `Notes.take` for all stores."""
         log = self._main.notes.take()
         for number in sorted(self._others, key=_order):
             log += self._others[number].notes.take()
@@ -217,7 +217,7 @@ class Databases:
     # Time
 
     def remove_due(self, count_max: int) -> None:
-        """Remove keys that are due, of database 0 and at most so many of the others."""
+        """Remove up to `count_max` expired keys from the stores other than database 0."""
         for store in self.others():
             removed = store.remove_due(count_max)
             count_max -= removed
@@ -230,18 +230,18 @@ class Databases:
 
     @property
     def has_due(self) -> bool:
-        """Whether a key may be due that the log has not removed yet."""
+        """Whether there may be an expired key that the log has not removed yet."""
         if not self._main.may_have_due():
             return False
         at = self.next_deadline_ms()
         return at is not None and at <= self._main.now_ms
 
     def count_keys(self) -> int:
-        """The keys of all, due ones included."""
+        """The number of keys in all stores, including expired ones."""
         return sum(len(store.data) for store in self.all())
 
     def second_passed(self) -> None:
-        """Let each look after what is its own."""
+        """Do each store's periodic housekeeping."""
         for store in self.all():
             store.scans.second_passed()
             if store.data.cool_some(1):
@@ -250,14 +250,14 @@ class Databases:
     # Snapshots
 
     def clear(self) -> None:
-        """Forget what all but database 0 hold; who has found one of them may keep it."""
+        """Empty all stores except database 0. References to them stay valid."""
         for other in self._others.values():
             other.watches.clear()
             other.flush()
         self.count = COUNT_FIRST
 
     def dump(self) -> Iterator[tuple[Any, int, Any, int | None]]:
-        """Items of all but database 0: in front of those of each stands its number or name."""
+        """The snapshot items of the other stores, each store preceded by its number or name."""
         if self.count != COUNT_FIRST:
             yield 0, DATABASE, self.count, None
         for store in self.others():
@@ -269,13 +269,13 @@ class Databases:
                 yield from items
 
     def load(self, number: Any, count: Any) -> Store:
-        """Take such a number back; returns where the items behind it belong."""
+        """Load a DATABASE item, and return the store that the following items belong to."""
         if type(number) is str:
             known = 0 < len(number) <= NAME_LENGTH_MAX
         else:
             known = type(number) is int and 0 <= number < DATABASES_MAX
         if not known or not (count is None or type(count) is int):
-            raise StorageError(f"a snapshot has a database {number!r:.100}")
+            raise StorageError(f"a snapshot has an invalid database: {number!r:.100}")
         if count is not None:
             self.count = count
         return self.enter(number)

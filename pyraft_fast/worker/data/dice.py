@@ -1,7 +1,7 @@
-"""Random numbers that every node draws alike: cheap to seed once per command.
+"""Random numbers that are the same on every node, and cheap to seed for each command.
 
-`random.Random` takes microseconds to seed, more than most commands run. This generator
-(`_dice.SplitMix`) keeps 64 bits of state. It is not for secrets.
+Seeding `random.Random` takes microseconds, longer than most commands run. This generator
+(`_dice.SplitMix`) has only 64 bits of state. Do not use it for secrets.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class Dice(random.Random):
     def __new__(cls, *_: Any) -> Dice:
         made = super().__new__(cls)
         made._source = source = SplitMix(0)
-        # The methods of the source itself: most commands that draw do so once.
+        # Bind the generator's methods directly. Most commands that draw do so only once.
         made.random = source.random  # type: ignore[method-assign]
         made.getrandbits = source.getrandbits  # type: ignore[method-assign]
         return made
@@ -35,7 +35,7 @@ class Dice(random.Random):
         self._source.word = a & _MASK if isinstance(a, int) else 0
         self.gauss_next = None
 
-    # `random.Random` looks into the class for it, to make integers from bits.
+    # `random.Random` looks this up on the class when it builds integers from bits.
     def getrandbits(self, k: int, /) -> int:
         """An int of `k` random bits; raises ValueError for a negative `k`."""
         return self._source.getrandbits(k)

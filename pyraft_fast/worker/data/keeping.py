@@ -1,11 +1,14 @@
-"""What a program's handlers may not leave in the data, and how to say and mend it.
+"""Reports and repairs values that a program's handlers must not leave in the data.
 
-A value that no snapshot could bring back is refused where a handler sets it. What a handler put
-into a list or dict that was stored before shows when it is done: then that list or dict is as it
-was before the command, as far as that is known, and free of such values in any case. And it has one
-place: what has another one, too, such as a default argument, is copied.
+Assigning a value that a snapshot could not restore fails immediately. If a handler puts such a
+value into a list or dict that is already stored, we find out when the handler returns. The
+container is then rolled back as far as its old contents are known, and invalid values are always
+removed.
 
-`_digest.Writing` finds out whether there is anything to do; what follows is here.
+A stored container must also have a single owner. One that is referenced elsewhere, such as a
+default argument, is copied.
+
+`_digest.Writing` detects these cases, and this module handles them.
 """
 
 from __future__ import annotations
@@ -22,29 +25,29 @@ from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast.worker.words import raw, text
 
 STORABLE: Final = "None, bool, int of 64 bits, float, str, bytes, and lists and dicts of these"
-NESTED_MAX: Final = 100  # containers, as `_digest` and `codes` have it
-SHOWN_MAX: Final = 128  # characters of a key or a place
+NESTED_MAX: Final = 100  # levels of containers, as in `_digest` and `codes`
+SHOWN_MAX: Final = 128  # characters of a key or path in an error message
 SEQUENCES: Final = (list, tuple, RedisList)
 CONTAINERS: Final = frozenset({*SEQUENCES, dict, TreeNode})
 
 
 def writing(function: Callable[..., Any], store: Any) -> Callable[..., Any]:
-    """What stands in for a handler of a program that writes.
+    """Wrap a program's write handler with these checks.
 
-    That is the handler itself where a cluster may have nodes of release 02851c3, as there.
+    At level 1 the handler runs unwrapped, to match nodes of release 02851c3.
     """
     return function if store.level < 2 else _digest.Writing(function, store, KEEPER).call
 
 
 class Keeper:
-    """What `_digest.Writing` asks when a container is large, or something is out of order."""
+    """The slow paths that `_digest.Writing` calls for large containers and invalid values."""
 
     copy = staticmethod(copy_other)
 
     def settle(self, key: Any, value: Any) -> Any:
-        """What to store under `key` in place of `value`; raises TypeError where there is nothing.
+        """Return a storable equivalent of `value`, or raise TypeError if there is none.
 
-        Texts that are put together of pieces may have a character in two: it becomes one.
+        Concatenation can leave a character split into escaped bytes, which are joined here.
         """
         if not storable_key(key, False):
             raise TypeError(f"{kind_of_key(key)} cannot be a key of the data; use a str")
@@ -58,9 +61,9 @@ class Keeper:
     def mend(
         self, data: dict[Any, Any], keys: Iterable[Any], before: dict[Any, Any], stored: Stored
     ) -> None:
-        """Free the containers under `keys` of what cannot be stored, and raise TypeError for it.
+        """Remove unstorable values from the containers at `keys`, and raise TypeError.
 
-        What older nodes let in stays: then the command is not to blame.
+        Values that older releases accepted are left alone, since this command is not to blame.
         """
         reason = ""
         for key in keys:
@@ -76,10 +79,10 @@ class Keeper:
         self, data: dict[Any, Any], keys: Iterable[Any], placed: dict[Any, bool], stored: Stored,
         result: int, error: BaseException | None,
     ) -> None:  # fmt: skip
-        """Copy what lies under `keys` and in another place, too; those `placed` are new there.
+        """Copy the values at `keys` that are referenced elsewhere. `placed` were just assigned.
 
-        The words hold theirs for a moment, as does who takes the result, whose id is given. An
-        error holds the variables of the handler, which are let go.
+        References from the command's words and from its result, given by id, are temporary and do
+        not count. An error's traceback keeps the handler's variables alive, so it is cleared first.
         """
         while error is not None:
             traceback.clear_frames(error.__traceback__)
@@ -96,9 +99,10 @@ KEEPER: Final = Keeper()
 
 
 def put_back(value: Any, held: Any, stored: Stored) -> None:
-    """Let a container hold what it held before, as far as that was kept.
+    """Restore a container's old contents, as far as they were saved.
 
-    A tuple has some of what a large dict held, with all that the words named.
+    For a large dict, `held` is a tuple with a partial copy, which covers every key that the
+    command's words named.
     """
     if isinstance(value, dict) and isinstance(held, tuple):
         for name in stored.named(value):
@@ -115,11 +119,11 @@ def put_back(value: Any, held: Any, stored: Stored) -> None:
             put_back(part, old, stored)
 
 
-# One place for each container
+# One owner per container
 
 
 def holders(container: Any, place: Any) -> int:
-    """How many hold what lies there, as Python counts while it is asked."""
+    """The reference count of `container[place]`, including the reference that this call adds."""
     return sys.getrefcount(container[place])
 
 
@@ -127,12 +131,14 @@ ALONE: Final = holders([[]], 0)
 
 
 def has_others(container: Any, place: Any, known: Sequence[int]) -> bool:
-    """Whether what lies there has another place, too; `known` are ids, one for each holder."""
+    """Whether `container[place]` is referenced elsewhere. `known` has an id per reference to
+    ignore.
+    """
     return holders(container, place) - known.count(id(container[place])) > ALONE
 
 
 def separate(value: Any, chosen: Callable[[Any], Iterable[Any]], known: Sequence[int]) -> None:
-    """Give a container copies of those in it that have another place, as far as one looks."""
+    """Replace shared containers inside `value` with copies, at the positions `chosen` selects."""
     if not isinstance(value, (dict, list, RedisList)):
         return
     for place in chosen(value):
@@ -143,15 +149,15 @@ def separate(value: Any, chosen: Callable[[Any], Iterable[Any]], known: Sequence
 
 
 def places(value: Any) -> Iterable[Any]:
-    """The names or numbers of all that a dict or list holds."""
+    """All keys of a dict, or all indexes of a list."""
     return list(value) if isinstance(value, dict) else range(len(value))
 
 
-# What is wrong
+# Error messages
 
 
 def kind_of(value: Any) -> str:
-    """A value that cannot be stored, as an error says it."""
+    """Describe an unstorable value."""
     kind = type(value)
     if kind is int:
         return "an int of more than 64 bits"
@@ -163,14 +169,14 @@ def kind_of(value: Any) -> str:
 
 
 def kind_of_key(key: Any) -> str:
-    """The same of a key."""
+    """Describe an unstorable key."""
     if type(key) is float:
         return "a float that is not a number"
     return kind_of(key) if type(key) in (int, str) else f"a {type(key).__name__}"
 
 
 def parts(value: Any) -> Iterable[tuple[Any, Any]]:
-    """The places in a container and what lies there; members of a set are places."""
+    """A container's (position, value) pairs. The members of a set count as positions."""
     if isinstance(value, dict):
         return value.items()
     if isinstance(value, SortedSet):
@@ -181,7 +187,7 @@ def parts(value: Any) -> Iterable[tuple[Any, Any]]:
 
 
 def fault_in(value: Any, place: str = "", depth: int = 0) -> str:
-    """What of a value cannot be stored, and where in it that lies."""
+    """Say which part of a value cannot be stored, and where it is."""
     what = kind_of(value)
     for slot, part in parts(value) if depth < NESTED_MAX else ():
         if not (isinstance(value, SEQUENCES) or storable_key(slot)):
@@ -193,12 +199,12 @@ def fault_in(value: Any, place: str = "", depth: int = 0) -> str:
 
 
 def fault_of(key: Any, value: Any) -> str:
-    """The text of an error for what a handler tried to store."""
+    """The error message for a value that a handler tried to store."""
     return f"key {key!r:.{SHOWN_MAX}}: {fault_in(value)}; store {STORABLE}"
 
 
 def strip(value: Any, depth: int = 0) -> bool:
-    """Take out of a container what cannot be stored; whether it can be stored then."""
+    """Remove the unstorable parts of a container, and return whether the rest is storable."""
     if storable(value) or depth == NESTED_MAX:
         return depth < NESTED_MAX
     if isinstance(value, dict):

@@ -1,17 +1,17 @@
-"""Cursors of SCAN and its kin, which need no memory on any node.
+"""Stateless cursors for SCAN, HSCAN, SSCAN and ZSCAN.
 
-Elements are visited in the order of a hash of their bytes (crc32, the same everywhere), and a
-cursor is the hash to go on from. So a cursor is good on another node, after a restart and after any
-change, and an element that stays from the first call to the last is always visited.
+Elements are visited in the order of the CRC-32 of their bytes, and a cursor is the hash to continue
+from. A cursor therefore stays valid on another node, after a restart and after any change. An
+element that exists for the whole scan is always returned.
 
-What finds the elements by their hashes, a `HashOrder`, is made here when somebody walks. That takes
-a tenth of a second for a million elements, so they are read bit by bit. Meanwhile a walk gets those
-with the lowest hashes as they turn up: its cursor says how many of them it has, and of which
-reading. To other nodes that means nothing, and the walk begins anew there. One that comes with a
-hash gets empty pages until all is read.
+The first call starts building an index by hash, a `HashOrder`. That takes 0.1 s per million
+elements, so it is done in steps. In the meantime a new scan gets the elements with the lowest
+hashes as they are found. Its cursor identifies this build and counts the elements received; another
+node does not recognize it and starts the scan over. A scan that arrives with a hash as its cursor
+gets empty pages until the index is complete.
 
-At level 1 some nodes may be of release 02851c3. They have the same order, and cursors that hold a
-hash and above it the version of the data when the walk began, so that is what everybody gives out.
+At level 1 some nodes may run release 02851c3. They use the same order, but the upper bits of their
+cursors hold the version of the data when the scan began. All nodes then use that format.
 """
 
 from __future__ import annotations
@@ -22,21 +22,21 @@ from typing import Any, Final
 from pyraft_fast._elements import EARLY_END, HashOrder
 from pyraft_fast.worker.types import RedisSet, SortedSet
 
-SMALL: Final = 512  # elements of one key that are handed out in one go
-READ_KEYS: Final = 1 << 14  # in a call, while the order is not known: some milliseconds
-KEPT_SECONDS: Final = 3600  # without a call; some ten bytes an element
+SMALL: Final = 512  # collections up to this size are returned in one page
+READ_KEYS: Final = 1 << 14  # indexed per step, which takes a few milliseconds
+KEPT_SECONDS: Final = 3600  # how long an unused index is kept; it takes about 10 bytes per element
 DEFAULT_COUNT: Final = 10
 DEFAULT_PAGES: Final = 100  # with the default count, pages grow once a scan needs more than this
 DEFAULT_PAGE_MAX: Final = 250
 ORDERS_MAX: Final = 1024
 HASHES: Final = 1 << 32
-VERSIONS: Final = 1 << 31  # that a cursor of release 02851c3 tells apart
+VERSIONS: Final = 1 << 31  # data versions that fit into a cursor of release 02851c3
 
-_KEYSPACE: Final = object()  # stands for it among the names of keys
+_KEYSPACE: Final = object()  # the key under which the keyspace's own index is kept
 
 
 def elements_of(value: Any) -> dict[Any, Any] | None:
-    """The dict that has the elements of a value as its keys; None for what has none."""
+    """The dict whose keys are a value's elements, or None for other types."""
     if isinstance(value, dict):
         return value
     if isinstance(value, RedisSet):
@@ -45,7 +45,7 @@ def elements_of(value: Any) -> dict[Any, Any] | None:
 
 
 class _Kept:
-    """The order of one collection, and for how long nobody has asked for it."""
+    """The index of one collection, and how long it has been unused."""
 
     __slots__ = ("idle_seconds", "order")
 
@@ -55,38 +55,38 @@ class _Kept:
 
 
 class Scans:
-    """The orders of what is being walked through; any of them may be forgotten at any time."""
+    """A cache of indexes for running scans. Any of them can be dropped at any time."""
 
     __slots__ = ("_kept", "_store")
 
     def __init__(self, store: Any) -> None:
         self._store = store
-        self._kept: dict[Any, _Kept] = {}  # by key, the one used last at the end
+        self._kept: dict[Any, _Kept] = {}  # by key, least recently used first
 
     def clear(self) -> None:
-        """Forget everything."""
+        """Drop all indexes."""
         self._kept.clear()
 
     def keys(self, cursor: int, count: int) -> tuple[int, Sequence[Any]]:
-        """Up to about `count` keys from `cursor` on, and the next cursor (0: done)."""
+        """Return the next cursor (0 when done) and about `count` keys, starting at `cursor`."""
         return self._step(_KEYSPACE, self._store.data, cursor, count)
 
     def elements(self, key: Any, value: Any, cursor: int, count: int) -> tuple[int, Sequence[Any]]:
-        """The same for the elements of one key; a small collection goes in one piece."""
+        """Like `keys`, for the elements of one value. A small collection is returned whole."""
         source = elements_of(value)
         if source is None or len(source) <= SMALL:
             return 0, list(value)
         return self._step(key, source, cursor, count)
 
     def second_passed(self) -> None:
-        """Forget orders that nobody asks for, or whose collections are no more."""
+        """Drop indexes that are unused or whose collection is gone."""
         for name, kept in list(self._kept.items()):
             kept.idle_seconds += 1
             if kept.idle_seconds > KEPT_SECONDS or self._source(name) is None:
                 del self._kept[name]
 
     def _read_on(self) -> bool:
-        """A chore: read more of the order that was asked for last."""
+        """A chore: continue building the most recently requested index."""
         for name in reversed(self._kept):
             order, source = self._kept[name].order, self._source(name)
             if source is not None and not order.complete:
@@ -141,7 +141,7 @@ class Scans:
     def _go_on_mixed(
         self, order: HashOrder, source: dict[Any, Any], is_read: bool, cursor: int, count: int
     ) -> tuple[int, Sequence[Any]] | None:
-        """The same while some nodes may be of release 02851c3."""
+        """Like `_go_on`, with the cursor format of release 02851c3."""
         version, start = divmod(cursor, HASHES)
         version = version or self._store.version % VERSIONS or 1
         page = order.page(source, start, count) if is_read else (start, ())

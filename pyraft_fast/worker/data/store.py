@@ -1,22 +1,25 @@
-"""The state machine's data: keys, their values and deadlines, and the time handlers see.
+"""The state machine's data: keys, values, deadlines, and the time that handlers see.
 
-Time is given, never read: `begin` sets it from the log entry about to be applied and removes keys
-that are due, so all nodes remove the same keys at the same place in the log. A read may run at a
-later time (`begin_read`); it hides what is due and removes nothing.
+The store never reads a clock. `begin` takes the time from the log entry about to be applied and
+removes expired ("due") keys, so every node removes the same keys at the same index. A read may run
+at a later time (`begin_read`). It hides expired keys but does not remove them.
 
-There are two clocks. The log's own, `now_ms`, runs at true speed and never goes back. The wall
-clock is `shift_ms` ahead of it, which the members correct when their clocks say so. `EX 10` ends by
-the first, whatever becomes of the second; `EXAT` ends by the second. A deadline is a number of
-milliseconds: of the log's clock, or if negative, of the wall clock.
+There are two clocks. The log's clock, `now_ms`, runs at true speed and never goes back. The wall
+clock is `shift_ms` ahead of it, and the members adjust that shift to follow their system clocks.
+`EX 10` uses the log's clock, so such adjustments do not affect it. `EXAT` uses the wall clock. A
+deadline is in milliseconds: positive for the log's clock, negative for the wall clock.
 
-Invariants: `data` and `deadlines` stay the same objects for the store's life, and note what is
-touched in them while the store's notes are on (`_digest`). Each deadline has at least one item in
-the heap of its clock, at its own place or before it: when a key's end is put off, as sessions do
-with each request, its item stays. It goes to its place when it is met. Other stale items are
-dropped then, and a heap is rebuilt before it grows past twice the deadlines.
+Invariants:
 
-A `Store` is database 0 with all that databases share. Each other one is a store that belongs to it
-(`databases`).
+- `data` and `deadlines` are never replaced. They record which keys are touched while the store's
+  notes are on (`_digest`).
+- Every deadline has an item in its clock's heap, at that time or earlier. Extending a deadline, as
+  web sessions do on every request, leaves the item alone. When a stale item reaches the top, it is
+  moved to the right time or dropped.
+- A heap is rebuilt before it grows past twice the number of deadlines.
+
+The main `Store` is database 0, plus the state that all databases share. It owns the stores of the
+other databases (`databases`).
 """
 
 from __future__ import annotations
@@ -57,14 +60,14 @@ from pyraft_fast.worker.notifications.channels import Channels
 from pyraft_fast.worker.types import LongList, RedisList, RedisSet, SortedSet, Stream, TreeNode
 from pyraft_fast.worker.types.sets import Members
 
-Key = Any  # clients' are str; a program's own calls may name others, such as bytes
+Key = Any  # str from clients; in-process calls can use other types, such as bytes
 Due = tuple[int, str, Key]
 
 _HEAP_SPARE: Final = 64
 _HEAP_WALK_COST: Final = 64  # deadlines that a full pass covers in the time of one heap item
 _BYTE_DIGESTS_LEVEL: Final = 3
-COOLED_AT_ONCE: Final = 1000  # collections: some milliseconds
-DUE_MAX: Final = 1000  # keys that an entry removes because they are due: about a millisecond
+COOLED_AT_ONCE: Final = 1000  # collections packed per step, which takes a few milliseconds
+DUE_MAX: Final = 1000  # expired keys removed per log entry, which takes about a millisecond
 
 _digest.know(RedisList, _digest.RUN)
 _digest.know(LongList, _digest.BLOCKS)
@@ -82,14 +85,14 @@ for _kind, _code in (
 
 
 def due_item(deadline: int, key: Key) -> Due:
-    """A deadline for a heap. Keys with the same one go in an order that all nodes share."""
+    """The heap item for a deadline. Ties are broken the same way on every node."""
     return abs(deadline), key if type(key) is str else repr(key), key
 
 
 class Store:
     """Everything a snapshot holds. Not thread-safe: the caller holds the data lock.
 
-    One with a `main` store is database `number` of the node that has that one, or has a name there.
+    If `main` is given, this is another database of that store, with `number` as its number or name.
     """
 
     __slots__ = (
@@ -105,20 +108,20 @@ class Store:
         self.deadlines = _digest.Keyspace(self.notes)  # key -> deadline, see above
         self.data.live_by(self.deadlines)
         self.data.pack(WARM_MAX if main is None else main.data.warm_max)
-        self.removed = 0  # keys that were removed because they were due
+        self.removed = 0  # expired keys that `remove_due` has removed; digests include this
         self.now_ms = 0
         self.shift_ms = 0
-        self.agreement = Agreement()  # what commands mean from here on
-        self.agreed: Callable[[], None] | None = None  # called when that changed
-        self.level = 1  # of it, for who asks for each command
-        self.version = 0  # the index of the log entry that `data` is at, on every node alike
+        self.agreement = Agreement()  # determines what commands mean
+        self.agreed: Callable[[], None] | None = None  # called when the agreement changes
+        self.level = 1  # a copy of `agreement.level`, since commands read it often
+        self.version = 0  # the log index that `data` reflects; the same on every node
         self.ttl = TtlView(self)
         self.chores = Chores()
         self.scans = Scans(self)
-        self.channels = Channels()  # whom PUBLISH reaches on this node
-        self.changes = Changes(self.channels)  # whom it tells what commands do to keys
+        self.channels = Channels()  # this node's subscribers
+        self.changes = Changes(self.channels)  # reports key changes to listeners
         self.scripts = ScriptCache()
-        self.libraries = Libraries()  # that FCALL finds
+        self.libraries = Libraries()  # for FCALL
         self.watches = Watches(self)
         self._others: dict[int | str, Store] = {}  # the other databases, by number or name
         if main is None:
@@ -133,7 +136,7 @@ class Store:
         self._dates: list[Due] = []  # by the wall clock
 
     def agree(self, agreement: Agreement) -> None:
-        """From here on commands mean what this says."""
+        """Apply a new agreement to all following commands."""
         self.agreement = agreement
         self.level = agreement.level
         self.shift_ms = agreement.shift_ms
@@ -143,10 +146,10 @@ class Store:
             self.agreed()
 
     def begin(self, time_ms: int) -> None:
-        """Start applying an entry stamped `time_ms`: set the time, remove keys that are due by it.
+        """Start applying an entry stamped `time_ms`: set the time and remove expired keys.
 
-        At level 1 all of them go at once, later at most DUE_MAX with each entry: who asks for one
-        of the others finds nothing.
+        Level 1 removes them all at once. Later levels remove at most DUE_MAX per entry and hide the
+        rest.
         """
         self.now_ms = time_ms
         self.version += 1
@@ -158,13 +161,13 @@ class Store:
             self.databases.remove_due(count_max - self.remove_due(count_max))
 
     def grow(self) -> None:
-        """Make room for more keys bit by bit: for millions Python would take a second at once."""
+        """Grow the tables in steps. Python would pause for a second with millions of keys."""
         if len(self.data):
             self.data.grow()
             self.deadlines.grow()
 
     def may_have_due(self) -> bool:
-        """Whether some key of any database may be due. Database 0 says so without a long look."""
+        """A quick test of whether any database may have an expired key. Call it on database 0."""
         time_ms, wall_ms = self.now_ms, self.now_ms + self.shift_ms
         if self._has_item(time_ms, wall_ms):
             return True
@@ -176,15 +179,15 @@ class Store:
         return len(self._dates) > 0 and self._dates[0][0] <= wall_ms
 
     def begin_read(self, time_ms: int) -> None:
-        """Start a read at `time_ms`; what is due is hidden and stays for the log to remove."""
+        """Start a read at `time_ms`. Expired keys are hidden, and left for the log to remove."""
         self.now_ms = time_ms
 
     def catch_up(self) -> None:
-        """Before a handler looks at `data` itself: remove all that is due."""
+        """Remove all expired keys, before a handler accesses `data` directly."""
         self.remove_due(sys.maxsize)
 
     def remove_due(self, count_max: int) -> int:
-        """Remove keys that are due, at most so many; returns how many there were."""
+        """Remove up to `count_max` expired keys, and return how many were removed."""
         count = 0
         self.notes.is_behind = False
         for heap, now in ((self._heap, self.now_ms), (self._dates, self.wall_ms)):
@@ -200,7 +203,7 @@ class Store:
         return count
 
     def _first(self, heap: list[Due]) -> int | None:
-        """The earliest deadline by the clock of a heap. The first item is that of its key then."""
+        """Clear stale items from the top of a heap, and return its earliest deadline."""
         sign = 1 if heap is self._heap else -1
         while heap:
             at, _, key = heap[0]
@@ -214,7 +217,7 @@ class Store:
         return None
 
     def _remove(self, key: Key) -> None:
-        """Remove a key that is due."""
+        """Remove an expired key."""
         del self.deadlines[key]
         had_value = self.data.kind(key) is not None
         if had_value or key in self.data:
@@ -230,43 +233,43 @@ class Store:
 
     @property
     def wall_ms(self) -> int:
-        """Epoch milliseconds, as the members' clocks say, of the entry or read that runs."""
+        """The wall-clock time of the current entry or read, in epoch milliseconds."""
         return self.now_ms + self.shift_ms
 
     def is_due(self, deadline: int) -> bool:
-        """Whether a deadline is over."""
+        """Whether a deadline has passed."""
         return (deadline if deadline >= 0 else -deadline - self.shift_ms) <= self.now_ms
 
     def left_ms(self, deadline: int) -> int:
-        """How long a deadline lies ahead."""
+        """The time remaining until a deadline."""
         return (deadline if deadline >= 0 else -deadline - self.shift_ms) - self.now_ms
 
     def date_ms(self, deadline: int) -> int:
-        """When a deadline is, in epoch milliseconds."""
+        """A deadline in epoch milliseconds."""
         return deadline + self.shift_ms if deadline >= 0 else -deadline
 
     def check_ttl(self, key: Key) -> bool:
-        """True when the key has no deadline or it lies ahead; removes nothing."""
+        """Whether the key has no deadline, or one in the future. Removes nothing."""
         deadline = self.deadlines.get(key)
         return deadline is None or not self.is_due(deadline)
 
     def clear_ttl(self, key: Key) -> None:
-        """Take the key's deadline away, if it has one."""
+        """Remove the key's deadline, if it has one."""
         self.deadlines.pop(key, None)
 
     def set_ttl(self, key: Key, ts: float) -> None:
-        """Let the key end at `ts`, epoch seconds as of now: it lasts as long as it looks now."""
+        """Expire the key at `ts`, in epoch seconds. Later clock adjustments do not alter its TTL."""
         self.set_deadline(key, round(ts * 1000) - self.shift_ms)
 
     def set_deadline(self, key: Key, deadline: int) -> None:
-        """Let the key end at a deadline."""
+        """Set a key's deadline."""
         old = self.deadlines.get(key)
         self.deadlines[key] = deadline
         if old is not None and (0 <= old <= deadline or deadline <= old < 0):
-            return  # its item comes no later
+            return  # its existing heap item is early enough
         heap = self._heap if deadline >= 0 else self._dates
         if len(heap) >= 2 * len(self.deadlines) + _HEAP_SPARE:
-            # Past the notes: when a heap is rebuilt is this node's own affair.
+            # Bypass the notes, because nodes rebuild their heaps at different times.
             is_date = deadline < 0
             known = dict.items(self.deadlines)
             heap[:] = [due_item(due, name) for name, due in known if (due < 0) == is_date]
@@ -275,7 +278,7 @@ class Store:
         heapq.heappush(heap, due_item(deadline, key))
 
     def expire(self, key: Key, deadline: int) -> bool:
-        """Let a key end at a deadline, at once if that is over; whether there was one."""
+        """Set a key's deadline, or delete it if that has passed. Returns whether it existed."""
         if not self.has_for_write(key):
             return False
         if self.is_due(deadline):
@@ -285,15 +288,16 @@ class Store:
         return True
 
     def drop_due(self, key: Key) -> None:
-        """Before a write command uses a key that has a deadline: forget what is over.
+        """Clean up a key that has a deadline, before a write command uses it.
 
-        That is a value that became due within this very entry, or a deadline whose key a handler
-        removed behind our back.
+        This removes a value that has expired, possibly within this very entry, or a deadline whose
+        key a handler deleted directly.
         """
         if key not in self.data:
             self.deadlines.pop(key, None)
         elif not self.check_ttl(key):
-            del self.deadlines[key]  # first: in a program's handler it goes with the value
+            # First, because in a program's handler deleting the value would remove it too.
+            del self.deadlines[key]
             del self.data[key]
             self._report_expired(key)
 
@@ -301,7 +305,7 @@ class Store:
         """The live value of a key, or None. For reads: changes nothing."""
         if key in self.deadlines and not self.check_ttl(key):
             return None
-        value = self.data.get(key)  # as it lies there: mypyc makes it the `get` of any dict
+        value = self.data.get(key)  # may be packed, because mypyc compiles this to `dict.get`
         return self.data.live(key) if type(value) is Packed else value
 
     def kind(self, key: Key) -> type | None:
@@ -322,21 +326,21 @@ class Store:
         return kind is not None and (kind is str or kind is bytes or self.lend(key) is not None)
 
     def find_for_write(self, key: Key) -> Any:
-        """The live value of a key, or None; what is due goes first."""
+        """The live value of a key, or None. An expired key is removed first."""
         if key in self.deadlines:
             self.drop_due(key)
         return self.lend(key)
 
     def lend(self, key: Key) -> Any:
-        """What lies under a key, due or not, for a command that may change it in place.
+        """The value at a key, expired or not, for a command that may change it in place.
 
-        Who watches the key is told. Digests count it from level 2 on: those of release 02851c3,
-        with which they are compared before, do not.
+        Watches on the key are notified. Digests include the access only from level 2 on, because at
+        level 1 they must match those of release 02851c3.
         """
         return self.data.lend(key, self.level > 1)
 
     def delete(self, key: Key) -> bool:
-        """Remove a key with its deadline; True when it was there and live."""
+        """Remove a key and its deadline. Returns whether it existed and had not expired."""
         if key in self.deadlines:
             self.drop_due(key)
             self.deadlines.pop(key, None)
@@ -352,7 +356,7 @@ class Store:
             del self.deadlines[key]
 
     def put_result(self, key: Key, result: Any) -> int:
-        """Set a key to what a command has made, or remove it where that is empty; its length."""
+        """Store a command's result, or delete the key if it is empty. Returns its length."""
         if len(result):
             self.put(key, result)
         else:
@@ -360,13 +364,13 @@ class Store:
         return len(result)
 
     def live_keys(self) -> list[Key]:
-        """Every key that is not due, oldest first."""
+        """All keys that have not expired, oldest first."""
         return (
             [key for key in self.data if self.check_ttl(key)] if self.has_due else list(self.data)
         )
 
     def live_count(self) -> int:
-        """How many keys are not due."""
+        """The number of keys that have not expired."""
         data, now_ms, wall_ms = self.data, self.now_ms, self.wall_ms
         if not self._has_item(now_ms, wall_ms):
             return len(data)
@@ -389,7 +393,7 @@ class Store:
 
     @property
     def has_due(self) -> bool:
-        """Whether a key may be due that the log has not removed yet."""
+        """Whether there may be an expired key that the log has not removed yet."""
         next_ms = self.next_deadline_ms()
         return next_ms is not None and next_ms <= self.now_ms
 
@@ -401,11 +405,11 @@ class Store:
         return at
 
     def cool(self) -> bool:
-        """A chore: pack collections of which a command fetched very many."""
+        """A chore: repack collections after a command has unpacked a large number of them."""
         return self.data.cool_some(COOLED_AT_ONCE)
 
     def clear(self) -> None:
-        """Begin anew: forget all that a snapshot holds."""
+        """Reset everything that a snapshot holds."""
         self.watches.clear()
         self.agree(Agreement())
         self.flush()
@@ -422,18 +426,18 @@ class Store:
         self.scans.clear()
 
     def exchange(self, other: Store) -> None:
-        """Give another database all keys, and take its own."""
+        """Swap all keys with another database."""
         self.data.exchange(other.data)
         self.deadlines.exchange(other.deadlines)
         self._heap, other._heap = other._heap, self._heap
         self._dates, other._dates = other._dates, self._dates
-        # As far as anybody knows there are due keys.
+        # Either side may have received expired keys.
         self.notes.is_behind = other.notes.is_behind = True
         self.scans.clear()
         other.scans.clear()
 
     def dump_items(self) -> Dump:
-        """Everything in it as items, as long as nothing changes."""
+        """The snapshot items of this store. They are valid only until the store changes."""
         watches = self.watches.dump() if self.level >= WATCH_LEVEL else []
         if self.number:
             return Dump(self.data, self.deadlines, {}, {}, watches, None)
@@ -441,9 +445,9 @@ class Store:
         return Dump(self.data, self.deadlines, self.scripts, libraries, watches, self.databases)
 
     def load_item(self, key: Key, code: int, value: Any, deadline: int | None) -> None:
-        """Take one item of `dump_items` back; items must come in the order they were given.
+        """Load one item from `dump_items`. Items must be loaded in their original order.
 
-        Raises StorageError when the item is malformed.
+        Raises StorageError if the item is malformed.
         """
         if code == SCRIPT:
             self.scripts[key] = value
@@ -457,17 +461,17 @@ class Store:
             self.set_deadline(key, deadline)
 
     def load_thawed(self, key: Key, value: Any, deadline: int | None) -> None:
-        """As `load_item`, of a value that is thawed already."""
+        """Like `load_item`, for a value that is already thawed."""
         self.data[key] = value
         if deadline is not None:
             self.set_deadline(key, deadline)
 
 
 class Dump:
-    """Every (key, type code, plain value, deadline in ms or None), in the order of `data`.
+    """Yields (key, type code, plain value, deadline in ms or None), in the order of `data`.
 
-    Who iterates over it, or goes through its parts (`storage.snapshot.Keyed`), may meet a
-    CommandError, which names the key whose value has no plain form.
+    Iterating over it, or over its parts (`storage.snapshot.Keyed`), raises a CommandError that
+    names the key if a value has no plain form.
     """
 
     __slots__ = ("_databases", "_libraries", "_scripts", "_watches", "data", "deadlines")
@@ -490,21 +494,23 @@ class Dump:
 
     def __iter__(self) -> Iterator[tuple[Any, int, Any, int | None]]:
         deadlines = self.deadlines
-        for key, value in dict.items(self.data):  # past its own: nothing is unpacked for good
+        for key, value in dict.items(self.data):  # bypass Keyspace, so packed values stay packed
             code, plain = self.freeze(key, value)
             yield key, code, plain, deadlines.get(key)
         yield from self.rest()
 
     def freeze(self, key: Any, value: Any) -> tuple[int, Any]:
-        """Type code and plain value of what lies under `key`; all texts have the same code."""
+        """The type code and plain form of a key's value. All strings share one code."""
         try:
             return freeze(value)
         except CommandError as error:
             raise CommandError(f"key {key!r}: {error}") from error
 
     def rest(self) -> Iterator[tuple[Any, int, Any, int | None]]:
-        """Deadlines whose key is not there, scripts, then watches, as loading sets keys; and behind
-        all that the other databases."""
+        """Yield deadlines without a key, scripts, libraries, watches, and then the other databases.
+
+        Watches come after the keys, because loading a key would break a watch on it.
+        """
         for key, deadline in self.deadlines.items():
             if key not in self.data:
                 yield key, ABSENT, None, deadline
@@ -519,7 +525,7 @@ class Dump:
 
 
 class TtlView(MutableMapping[Key, float]):
-    """`node.ttl`: key -> end of life in epoch seconds; writing to it sets deadlines."""
+    """`node.ttl`: maps keys to expiry times in epoch seconds. Assigning sets a deadline."""
 
     __slots__ = ("_store",)
 
@@ -536,7 +542,7 @@ class TtlView(MutableMapping[Key, float]):
         del self._store.deadlines[key]
 
     def __iter__(self) -> Iterator[Key]:
-        deadlines = self._store.deadlines  # by content: their own order is not in a snapshot
+        deadlines = self._store.deadlines  # sorted, since snapshots do not preserve their order
         date_ms = self._store.date_ms
         return iter(sorted(deadlines, key=lambda key: (date_ms(deadlines[key]), str(key))))
 

@@ -9,7 +9,7 @@ from pyraft_fast.worker.data.store import Store
 
 
 class DataView:
-    """The part of a node that its handlers change data with."""
+    """The part of a node through which handlers access the data."""
 
     data: dict[str, Any]
     """The state machine: key to str, RedisList, Hash, RedisSet, SortedSet or your values."""
@@ -27,23 +27,23 @@ class DataView:
 
     @property
     def ttl(self) -> MutableMapping[str, float]:
-        """Deadlines of keys that expire, as epoch seconds."""
+        """The expiry times of keys that have one, in epoch seconds."""
         return self.store.ttl
 
     def now(self) -> float:
-        """Epoch seconds for handlers: the time of the log entry (or read) that runs."""
+        """The time of the current log entry or read, in epoch seconds. For handlers."""
         return self.store.wall_ms / 1000
 
     def check_ttl(self, key: str) -> bool:
-        """Whether `key` has no deadline or one that lies ahead."""
+        """Whether `key` has no deadline, or one in the future."""
         return self.store.check_ttl(key)
 
     def clear_ttl(self, key: str) -> None:
-        """Take the key's deadline away. For write handlers."""
+        """Remove the key's deadline. For write handlers."""
         deadlines = self._deadlines
         if key in deadlines:
             del deadlines[key]
 
     def set_ttl(self, key: str, ts: float) -> None:
-        """Let `key` end at `ts`, epoch seconds. For write handlers."""
+        """Make `key` expire at `ts`, in epoch seconds. For write handlers."""
         self.store.set_ttl(key, ts)

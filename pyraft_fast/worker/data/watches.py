@@ -1,15 +1,14 @@
-"""The keys that clients watch, as every node knows them: EXEC behind WATCH happens if none changed.
+"""The replicated state behind WATCH: an EXEC runs only if none of its watched keys has changed.
 
-WATCH is an entry of the log, and so is the EXEC behind it, which each node judges for itself. All
-come to the same verdict, since what it needs is part of the replicated state: a watch with its
-keys, as long as none of them has changed. One that is not there counts as broken. So where there
-are too many, the oldest go, and their clients try once more.
+WATCH and EXEC are both log entries, and each node decides on the EXEC by itself. They all agree,
+because intact watches and their keys are part of the replicated state. A missing watch counts as
+broken. If there are too many watches, the oldest are dropped and their clients retry.
 
-A key changes when it is set, removed or given another deadline. A container may change in place,
-where a command is handed it: a small one is compared with what it was, a large one counts as
-changed. Reads that this node alone runs (`counts`) must not make a difference.
+A key changes when it is set, deleted or given a new deadline. A command that fetches a container
+may also change it in place. A small container is compared with its earlier contents, and a large
+one is assumed to have changed. Reads that run on one node only (`counts`) must have no effect.
 
-Each database has watches of its own. One with keys in several is whole if it is in each of them.
+Each database has its own watches. A watch that spans several must be intact in all of them.
 """
 
 from __future__ import annotations
@@ -26,18 +25,18 @@ if TYPE_CHECKING:
     from pyraft_fast.worker.data.store import Key, Store
     from pyraft_fast.worker.words import Words
 
-LEVEL: Final = 2  # of the agreement that has watches
-# Names of entries from `agreement.SYSTEM_OFFSET`.
+LEVEL: Final = 2  # the agreement level that introduced watches
+# The names of entries at `agreement.SYSTEM_OFFSET`.
 WATCH, UNWATCH, EXEC = "watch", "unwatch", "exec"
 
-KEY_BYTES: Final = 64  # that a key costs beside its characters, and a watch beside its keys
-COMPARED_MAX: Final = 128  # elements of a container
+KEY_BYTES: Final = 64  # the overhead charged for each key and for each watch
+COMPARED_MAX: Final = 128  # containers with more elements are not compared
 _COMPARED: Final = frozenset({dict, list, RedisList, LongList, RedisSet, SortedSet})
-_EXACT: Final = frozenset({str, bytes, int})  # what is equal and of these types is the same
+_EXACT: Final = frozenset({str, bytes, int})  # types whose equal values are indistinguishable
 
 
 class Watch(NamedTuple):
-    """The name of a watch: a node's incarnation, the start of its session, and a number."""
+    """Identifies a watch by its node's incarnation, the start of its session, and a counter."""
 
     origin: int
     start: int
@@ -45,7 +44,7 @@ class Watch(NamedTuple):
 
 
 class Watched(NamedTuple):
-    """What a client watches: bytes of the keys, and the databases that they are in."""
+    """A client's watch, with the size of its keys and the databases they are in."""
 
     watch: Watch
     nbytes: int
@@ -53,12 +52,12 @@ class Watched(NamedTuple):
 
 
 def cost_of(keys: Iterable[Key]) -> int:
-    """What keys count against the limits, in bytes."""
+    """How many bytes these keys count against the limits."""
     return sum(len(key) + KEY_BYTES for key in keys)
 
 
 def held_by(value: Any) -> Any:
-    """What a container holds, to be compared later; None where that would take too long."""
+    """Copy a container's contents for a later comparison; None if that would take too long."""
     kind = type(value)
     if kind is Stream:
         return value.items
@@ -72,7 +71,7 @@ def held_by(value: Any) -> Any:
 
 
 class Watches:
-    """Those of all nodes. Loop thread only."""
+    """The watches of all nodes' clients. Loop thread only."""
 
     __slots__ = ("_before", "_by_key", "_keys", "_size", "_store", "counts", "execute")
 
@@ -80,22 +79,24 @@ class Watches:
         self._store = store
         self._keys: dict[Watch, dict[Key, None]] = {}  # the oldest first
         self._by_key: dict[Key, dict[Watch, None]] = {}
-        self._before: dict[Key, Any] = {}  # what containers held when a command was handed them
+        self._before: dict[Key, Any] = {}  # the contents of containers when they were fetched
         self._size = 0
-        self.counts: Callable[[], bool] = lambda: True  # whether all nodes run what runs now
-        self.execute: Callable[[Any, Words], Any] | None = None  # what an EXEC is to do
+        # Whether the current command runs on every node.
+        self.counts: Callable[[], bool] = lambda: True
+        self.execute: Callable[[Any, Words], Any] | None = None  # the handler for EXEC
 
     def __contains__(self, watch: Watch) -> bool:
         return watch in self._keys
 
     def add(self, watch: Watch, keys: Collection[Key], is_new: bool) -> None:
-        """Watch these keys, too. Where the watch is not new and not there, it is broken."""
+        """Add keys to a watch. A watch that is neither new nor known stays broken."""
         for key in keys:
-            self._settle(key)  # what changed before is no business of this one
+            self._settle(key)  # earlier changes must not break this watch
         if is_new or watch in self._keys:
             self._add(watch, keys)
         if self._size > WATCHES_BYTES_MAX:
-            for key in list(self._before):  # first: nodes may know more or less of what is broken
+            # Drop broken watches first, since nodes differ in which ones they have noticed.
+            for key in list(self._before):
                 self._compare(key)
         while self._size > WATCHES_BYTES_MAX:
             self.end(next(iter(self._keys)))
@@ -113,10 +114,10 @@ class Watches:
         self._store.notes.watch(self._by_key, self)
 
     def is_whole(self, watch: Watch) -> bool:
-        """Whether no key of a watch has changed, or ended, since it began.
+        """Whether none of a watch's keys has changed or expired since it began.
 
-        What is due stays in the data: nodes may know more or less of what is broken, so some would
-        not even look at these keys.
+        This must not remove expired keys. A node that has already dropped the watch would not look
+        at them, and the data would diverge.
         """
         for key in list(self._keys.get(watch, ())):
             self._compare(key)
@@ -125,7 +126,7 @@ class Watches:
         return watch in self._keys
 
     def end(self, watch: Watch) -> None:
-        """Forget a watch, if it is there."""
+        """Drop a watch, if it exists."""
         keys = self._keys.pop(watch, None)
         if keys is None:
             return
@@ -144,32 +145,32 @@ class Watches:
         return [watch for watch in self._keys if watch.origin == origin]
 
     def keep(self, origins: Iterable[int]) -> None:
-        """Forget the watches of all other nodes."""
+        """Drop the watches of all nodes that are not in `origins`."""
         stay = set(origins)
         for watch in [one for one in self._keys if one.origin not in stay]:
             self.end(watch)
 
-    # What happens to the keys
+    # Changes to keys
 
     def touched(self, key: Key) -> None:
-        """Of Notes: a key is set, removed or given another deadline."""
+        """Called by Notes when a key is set, deleted or given a new deadline."""
         for watch in list(self._by_key.get(key, ())):
             self.end(watch)
 
     def fetched(self, key: Key, value: Any) -> None:
-        """Of Notes: a command is handed a container, and may change it in place."""
+        """Called by Notes when a command fetches a container that it may change in place."""
         if self.counts():
             held = held_by(value)
             if held is None or self._before.setdefault(key, held) != held:
                 self.touched(key)
 
     def put_back(self, key: Key, value: Any) -> None:
-        """Of Notes: a key is set to the very object that lies there."""
+        """Called by Notes when a key is assigned the object that it already holds."""
         if key not in self._before or held_by(value) != self._before[key]:
             self.touched(key)
 
     def _settle(self, key: Key) -> None:
-        """Let count what became of a key up to here."""
+        """Break the existing watches on a key if it has expired or changed in place."""
         if key in self._store.deadlines:
             self._store.drop_due(key)
         self._compare(key)
@@ -179,24 +180,24 @@ class Watches:
             self.touched(key)
 
     def _has_changed(self, key: Key) -> bool:
-        """Whether a container changed in place since a command was handed it last."""
+        """Whether a container has changed in place since a command last fetched it."""
         before = self._before.get(key)
         return before is not None and held_by(self._store.data.look(key)) != before
 
     # Snapshots
 
     def clear(self) -> None:
-        """Forget all."""
+        """Drop all watches."""
         for watch in list(self._keys):
             self.end(watch)
 
     def dump(self) -> list[tuple[Watch, list[Key]]]:
-        """Every watch that is whole, and its keys, the oldest first; changes nothing."""
+        """Every intact watch with its keys, oldest first. Changes nothing."""
         whole = [one for one in self._keys.items() if not any(map(self._has_changed, one[1]))]
         return [(watch, list(keys)) for watch, keys in whole]
 
     def load(self, watch: Any, keys: Any) -> None:
-        """Take one of these back. Raises StorageError for anything else."""
+        """Load one item from `dump`. Raises StorageError if it is malformed."""
         try:
             self._add(Watch(*watch), list(keys))
         except TypeError as error:
@@ -204,7 +205,7 @@ class Watches:
 
 
 def do_watch(node: Any, words: Words) -> Status:
-    """Entry `WATCH name keys is_new [database]`: the watch is new there."""
+    """Apply `WATCH name keys is_new [database]`; `is_new` refers to that database."""
     _, name, keys, is_new, *databases = words
     if node.store.level < LEVEL:
         raise TryAgain("WATCH came into the log before all nodes knew it; try again")
@@ -214,15 +215,15 @@ def do_watch(node: Any, words: Words) -> Status:
 
 
 def do_unwatch(node: Any, words: Words) -> None:
-    """Entry `UNWATCH names`."""
+    """Apply `UNWATCH names`."""
     for store in node.store.databases.all():
         for name in words[1]:
             store.watches.end(Watch(*name))
 
 
 def do_exec(node: Any, words: Words) -> Any:
-    """Entry `EXEC name writes [database ...]`: where it watches, if not in database 0 alone.
+    """Apply `EXEC name writes [database ...]`. Databases are listed unless only 0 is watched.
 
-    A write in another database than 0 has its offset in front of its name.
+    A write to a database other than 0 has its offset before its name.
     """
     return node.store.watches.execute(node, words)

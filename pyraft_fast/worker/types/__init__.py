@@ -1,8 +1,7 @@
-"""The values that keys hold besides plain strings: lists, hashes, sets, sorted sets, streams and
-tree nodes.
+"""The value types besides strings: lists, hashes, sets, sorted sets, streams and tree nodes.
 
-Each type is cheap where Redis promises that it is, reads like its Python twin for handlers that
-users write, and never lets hash randomisation decide an order. A hash is a plain `dict`.
+Each type is fast where Redis promises to be, and behaves like its Python counterpart in users'
+handlers. No order depends on hash randomisation. A hash is a plain `dict`.
 """
 
 from __future__ import annotations

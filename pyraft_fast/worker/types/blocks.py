@@ -1,7 +1,7 @@
-"""Items in ascending order, in blocks: a change in the middle moves few of them.
+"""A sorted sequence stored in blocks, so a change in the middle moves only a few items.
 
-Items are ints, or tuples whose first part decides. What is looked for is written the same way: the
-tuple `(id,)` comes before each tuple that begins with `id` and goes on.
+Items are ints, or tuples ordered by their first element. Search keys have the same form: `(id,)`
+sorts before every longer tuple that starts with `id`.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import sys
 from bisect import bisect_left, bisect_right
 from typing import Any, Final
 
-ITEMS_MAX: Final = 512  # in a block that grows in its middle
+ITEMS_MAX: Final = 512  # a block that grows beyond this by insertion is split
 
 
 class Blocks:
@@ -21,14 +21,14 @@ class Blocks:
     def __init__(self) -> None:
         self.blocks: list[list[Any]] = []
         self.size = 0
-        self._near = 0  # a block that was asked for: who reads in order asks for it again
+        self._near = 0  # the block found last, which a sequential reader will need again
 
     def find(self, wanted: Any) -> tuple[int, int]:
-        """Number of the block, and place in it, of the first item that is not before `wanted`."""
+        """The block number and index of the first item that is at least `wanted`."""
         blocks = self.blocks
         if not blocks:
             return 0, 0
-        at = len(blocks) - 1  # mostly the newest ones are asked for
+        at = len(blocks) - 1  # most lookups are for the newest items
         if wanted < blocks[at][0]:
             near = self._near
             if near < at and blocks[near][0] <= wanted < blocks[near + 1][0]:
@@ -39,7 +39,7 @@ class Blocks:
         return (at, place) if place < len(blocks[at]) else (at + 1, 0)
 
     def between(self, start: Any, stop: Any = None, count: int = sys.maxsize) -> list[Any]:
-        """The first `count` items from `start` on and before `stop` (None: up to the last)."""
+        """The first `count` items with `start` <= item < `stop`. None means no upper bound."""
         blocks = self.blocks
         at, place = self.find(start)
         last, end = (len(blocks), 0) if stop is None else self.find(stop)
@@ -52,7 +52,7 @@ class Blocks:
         return found
 
     def between_back(self, start: Any, stop: Any, count: int = sys.maxsize) -> list[Any]:
-        """The last `count` items from `start` on and before `stop`, the last one first."""
+        """The last `count` items with `start` <= item < `stop`, in descending order."""
         blocks = self.blocks
         first, place = self.find(start)
         at, end = self.find(stop)
@@ -66,7 +66,7 @@ class Blocks:
         return found
 
     def add(self, item: Any) -> None:
-        """Put an item that is not there where it belongs."""
+        """Insert an item, which must not be present already."""
         blocks = self.blocks
         self.size += 1
         if not blocks or item > blocks[-1][-1]:
@@ -84,7 +84,7 @@ class Blocks:
             del block[half:]
 
     def discard(self, item: Any) -> bool:
-        """Remove an item; whether it was there."""
+        """Remove an item, and return whether it was present."""
         at, place = self.find(item)
         if at == len(self.blocks) or self.blocks[at][place] != item:
             return False
@@ -92,7 +92,7 @@ class Blocks:
         return True
 
     def take(self, at: int, place: int) -> Any:
-        """Remove and return the item at a place that `find` told."""
+        """Remove and return the item at a position returned by `find`."""
         block = self.blocks[at]
         item = block.pop(place)
         if not block:

@@ -1,8 +1,8 @@
-"""A list that is quick at both ends, and a `list` in the eyes of a handler.
+"""A list that is fast at both ends, and that handlers can use like a `list`.
 
-It is a deque with the rest of `list` added: slices, slice assignment and deletion, `+`, `sort`,
-`pop(i)`. Reaching into the middle costs time in proportion to the distance from the nearer end.
-Elements that come out of a built-in set come in an order that no hash seed decides.
+It is a deque with the rest of the `list` interface added: slices, slice assignment and deletion,
+`+`, `sort` and `pop(i)`. Indexing takes time proportional to the distance from the nearer end.
+Elements added from a built-in set are sorted, so their order does not depend on the hash seed.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class RedisList(deque):  # type: ignore[type-arg]
         super().extend(in_order(iterable) if is_set else iterable)
 
     def extendleft(self, iterable: Iterable[Any]) -> None:
-        """Put the elements of `iterable` in front one by one, as a deque does."""
+        """Prepend the elements of `iterable` one by one, as a deque does."""
         is_set = isinstance(iterable, (set, frozenset))
         super().extendleft(in_order(iterable) if is_set else iterable)
 
@@ -48,7 +48,7 @@ class RedisList(deque):  # type: ignore[type-arg]
         return list(self)[index]
 
     def between(self, start: int, stop: int) -> list[Any]:
-        """The elements at `start` <= i < `stop` (0 <= both <= length), from the nearer end."""
+        """Return `self[start:stop]`, seeking from the nearer end. Both are from 0 to the length."""
         return between(self, start, stop)
 
     def __setitem__(self, index: Any, value: Any) -> None:

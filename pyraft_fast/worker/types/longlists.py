@@ -1,11 +1,10 @@
-"""A list of thousands of elements, most of which lie packed.
+"""A list of thousands of elements, most of which are stored packed.
 
-The last elements are those of the deque that this is. All others belong to its `middle`: the first
-ones lie in `front`, then come blocks, each a packed value (`_digest.packed_list`), or a list if it
-holds what cannot be packed. So an element there costs its bytes and one more.
+The object itself is a deque that holds the tail. All other elements are in `middle`: first those in
+`front`, then a series of blocks. A block is a packed value (`_digest.packed_list`), or a list if
+its elements cannot be packed. A packed element costs its length plus one byte.
 
-To a handler it is a RedisList. Which of the two a list is shows nowhere, be it in digests or in
-snapshots.
+Handlers see a RedisList. Digests and snapshots do not distinguish the two either.
 """
 
 from __future__ import annotations
@@ -33,10 +32,10 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.worker.types.lists import RedisList
 from pyraft_fast.worker.types.sets import in_order
 
-LONG_MIN: Final = 65_536  # elements with which a list becomes one of these as it grows
-BLOCK: Final = 128  # elements of a block, as long as nothing changes in the middle
+LONG_MIN: Final = 65_536  # a growing list becomes a LongList at this length
+BLOCK: Final = 128  # elements per block, until something changes in the middle
 
-_size = deque.__len__  # of the last elements alone, as all of these
+_size = deque.__len__  # these deque methods see only the tail
 _clear = deque.clear
 _del = deque.__delitem__
 _extend = deque.extend
@@ -52,13 +51,13 @@ Block = Any  # Packed, or a list
 
 
 def opened(block: Block) -> list[Any]:
-    """The elements of a block: a copy, if they lie packed."""
+    """The elements of a block; a copy if it is packed."""
     items: list[Any] = unpacked(block)[1] if type(block) is Packed else block
     return items
 
 
 class LongList(RedisList):
-    """A RedisList whose middle lies packed."""
+    """A RedisList whose middle is packed."""
 
     __slots__ = ("middle",)
 
@@ -67,16 +66,16 @@ class LongList(RedisList):
         self.middle = Middle()
         self.extend(items)
 
-    # At the ends. `append` is that of a deque: `pack_last` follows when there are many.
+    # The ends. `append` is inherited from deque, and `pack_last` follows once the tail is long.
 
     __len__ = long_length
-    push_last = long_push  # an element; returns how many there are
+    push_last = long_push  # appends an element and returns the new length
     appendleft = long_appendleft
     popleft = long_popleft
     pop = long_pop  # type: ignore[assignment]  # a parameter has no name there
 
     def pack_last(self) -> None:
-        """Make blocks of all but the last elements."""
+        """Pack most of the tail into blocks."""
         items = list(_iter(self))
         _clear(self)
         end = max(0, len(items) - BLOCK) // BLOCK * BLOCK
@@ -96,7 +95,7 @@ class LongList(RedisList):
             self.pack_last()
 
     def pack_first(self) -> None:
-        """Make a block of those in front that lie nearest to the middle."""
+        """Pack the last elements of `front` into a block."""
         middle = self.middle
         front = middle.front
         items = list(islice(front, len(front) - BLOCK, None))
@@ -106,12 +105,12 @@ class LongList(RedisList):
         middle.sizes.appendleft(BLOCK)
 
     def extendleft(self, iterable: Iterable[Any]) -> None:
-        """Put the elements of `iterable` in front one by one, as a deque does."""
+        """Prepend the elements of `iterable` one by one, as a deque does."""
         for value in in_order(iterable):
             self.appendleft(value)
 
     def open_first(self) -> bool:
-        """There is none in front: take the first block, if there is one."""
+        """Refill the empty `front` from the first block. Returns False if there are no blocks."""
         middle = self.middle
         if not middle.blocks:
             return False
@@ -120,7 +119,7 @@ class LongList(RedisList):
         return True
 
     def pop_at(self, index: SupportsIndex) -> Any:
-        """`pop` where it is not simply the last element of the deque."""
+        """The slow path of `pop`, for anything but the last element of the tail."""
         middle, at = self.middle, index.__index__()
         if at == 0:
             return self.popleft()
@@ -138,7 +137,7 @@ class LongList(RedisList):
         return _pop(self)
 
     def keep(self, start: int, stop: int) -> None:
-        """Forget all but the elements at `start` <= i < `stop` (0 <= both <= length)."""
+        """Keep only `self[start:stop]`. Both are from 0 to the length."""
         behind = len(self) - stop
         while start:
             if not self.middle.front and self.middle.sizes and self.middle.sizes[0] <= start:
@@ -167,7 +166,7 @@ class LongList(RedisList):
         self.middle.sizes.clear()
         self.middle.inner, self.middle.is_even = 0, True
 
-    # All of them
+    # The whole list
 
     def __iter__(self) -> Iterator[Any]:
         return chain(
@@ -179,7 +178,7 @@ class LongList(RedisList):
         return chain(_reversed(self), chain.from_iterable(middle), reversed(self.middle.front))
 
     def copy(self) -> LongList:
-        """A shallow copy; both have the same packed blocks, which nobody changes."""
+        """A shallow copy. Packed blocks are immutable, so they are shared."""
         twin = LongList()
         _extend(twin, _iter(self))
         twin.middle.front = self.middle.front.copy()
@@ -200,7 +199,7 @@ class LongList(RedisList):
         return len(self.places(value, len(self), len(self), False))
 
     def index(self, value: Any, start: SupportsIndex = 0, stop: SupportsIndex = sys.maxsize) -> int:
-        """The first place of an element that equals `value`; raises ValueError without any."""
+        """The index of the first element equal to `value`. Raises ValueError if there is none."""
         if start.__index__() != 0 or stop.__index__() < len(self):
             return list(self).index(value, start, stop)
         for place in self.places(value, 1, len(self), False):
@@ -208,24 +207,24 @@ class LongList(RedisList):
         raise ValueError(f"{value!r} is not in the list")
 
     def remove(self, value: Any) -> None:
-        """Remove the first element that equals `value`; raises ValueError without any."""
+        """Remove the first element equal to `value`. Raises ValueError if there is none."""
         del self[self.index(value)]
 
     def reverse(self) -> None:
-        """Turn the order around."""
+        """Reverse the list in place."""
         self._refill(list(self)[::-1])
 
     def rotate(self, n: SupportsIndex = 1) -> None:
-        """As of a deque: the last `n` elements go to the front."""
+        """Move the last `n` elements to the front, as a deque does."""
         items = list(self)
         cut = len(items) - n.__index__() % len(items) if items else 0
         self._refill(items[cut:] + items[:cut])
 
     def places(self, wanted: Any, most: int, looked: int, backwards: bool) -> list[int]:
-        """As `_elements.places_of`. Blocks in which a text is not to be found stay closed."""
+        """Like `_elements.places_of`. Blocks that cannot contain a wanted str are not unpacked."""
         sought = None
         if type(wanted) is str:
-            with suppress(CommandError):  # else it is in no block, but perhaps in a list
+            with suppress(CommandError):  # a str that cannot be packed may still be in a list
                 sought = packb(wanted)
         sizes = [len(self.middle.front), *self.middle.sizes, _size(self)]
         starts = accumulate(sizes, initial=0)
@@ -243,10 +242,10 @@ class LongList(RedisList):
             looked -= size
         return found
 
-    # In the middle
+    # The middle
 
     def _locate(self, at: int) -> tuple[int, int]:
-        """Number of the block, and place in it, of an element behind `front`."""
+        """The block number and index of an element that comes after `front`."""
         at -= len(self.middle.front)
         if self.middle.is_even:
             return divmod(at, BLOCK)
@@ -275,10 +274,10 @@ class LongList(RedisList):
         return opened(self.middle.blocks[number])[place]
 
     def between(self, start: int, stop: int) -> list[Any]:
-        """The elements at `start` <= i < `stop` (0 <= both <= length)."""
+        """Return `self[start:stop]`. Both are from 0 to the length."""
         before, inner = len(self.middle.front), self.middle.inner
         found = list(islice(self.middle.front, start, max(start, stop)))
-        left = min(stop, inner) - max(start, before)  # in blocks
+        left = min(stop, inner) - max(start, before)  # elements to take from blocks
         if left > 0:
             number, place = self._locate(max(start, before))
             for block in islice(self.middle.blocks, number, None):
@@ -325,7 +324,7 @@ class LongList(RedisList):
         self.middle.inner -= 1
 
     def insert(self, index: SupportsIndex, value: Any) -> None:
-        """Put an element before the one at `index`."""
+        """Insert an element before `index`."""
         at = index.__index__()
         at = max(at + len(self), 0) if at < 0 else min(at, len(self))
         if at >= self.middle.inner:
@@ -341,7 +340,7 @@ class LongList(RedisList):
         self.middle.inner += 1
 
     def _replace(self, number: int, items: list[Any]) -> None:
-        """Let a block have more or fewer elements."""
+        """Replace a block with one of a different size, splitting it if it is too large."""
         self.middle.is_even = False
         del self.middle.blocks[number], self.middle.sizes[number]
         halves = [items[:BLOCK], items[BLOCK:]] if len(items) > 2 * BLOCK else [items]

@@ -1,4 +1,4 @@
-"""Reply forms of members with scores, of fields with values, and of what several keys gave."""
+"""Reply types for pairs: members with scores, fields with values, and results by key."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from typing import Any, ClassVar
 
 
 class Pairs(list[Any]):
-    """A flat list a1, b1, a2, b2 ... as RESP2 shows it; RESP3 shows an array of two-element arrays.
+    """A flat list a1, b1, a2, b2 ... in RESP2, and an array of pairs in RESP3.
 
-    The encoder knows it by `__resp_pairs__`.
+    The encoder recognizes it by `__resp_pairs__`.
     """
 
     __slots__ = ()
@@ -21,16 +21,16 @@ class Pairs(list[Any]):
 
     @classmethod
     def of_flat(cls, parts: list[Any]) -> Pairs:
-        """What was a1, b1, a2, b2 ... already."""
+        """Build one from a list that is already flat."""
         made = cls()
         made += parts
         return made
 
 
 class FlatMap(list[Any]):
-    """A flat list k1, v1, k2, v2 ... as RESP2 shows it; RESP3 shows a map.
+    """A flat list k1, v1, k2, v2 ... in RESP2, and a map in RESP3.
 
-    The encoder knows it by `__resp_map__`.
+    The encoder recognizes it by `__resp_map__`.
     """
 
     __slots__ = ()
@@ -41,9 +41,9 @@ class FlatMap(list[Any]):
 
 
 class ByKey(list[Any]):
-    """A list of [key, value] as RESP2 shows it; RESP3 shows a map.
+    """A list of [key, value] in RESP2, and a map in RESP3.
 
-    The encoder knows it by `__resp_by_key__`.
+    The encoder recognizes it by `__resp_by_key__`.
     """
 
     __slots__ = ()

@@ -1,8 +1,8 @@
-"""A set whose order is decided by the operations on it alone, never by hash randomisation.
+"""A set whose order depends only on the operations applied to it, never on hash randomisation.
 
-Members lie in an array, and a dict knows each one's place. Removing moves the last member into
-the gap, so a random member is one index away. The order is part of the state: two nodes that
-did the same operations hold the same order, and a snapshot keeps it.
+Members are stored in a list, and a dict maps each to its index. Removing a member moves the last
+one into the gap, so picking a random member is a single lookup. The order is part of the state:
+nodes that ran the same operations have the same order, and snapshots preserve it.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ from typing import Any
 
 
 def in_order(members: Iterable[Any]) -> list[Any]:
-    """The members as a list; those of a built-in set in an order that no hash seed decides."""
+    """List the members. A built-in set is sorted, so the hash seed does not affect the order."""
     if isinstance(members, (set, frozenset)):
         return sorted(members, key=lambda member: (type(member).__name__, repr(member)))
     return list(members)
 
 
 class Members(Set[Any]):
-    """The members of a set at one moment, as a reply; order is that of `items`, all different."""
+    """A copy of a set's members for a reply, in the order of `items`, which must be distinct."""
 
     __slots__ = ("items",)
 
@@ -35,7 +35,7 @@ class Members(Set[Any]):
     def __len__(self) -> int:
         return len(self.items)
 
-    # The operators of `Set` walk the other operand, whose order may be that of its hashes.
+    # The inherited operators iterate over the other operand, whose order may depend on hashes.
     def __or__(self, other: Any) -> Any:
         if not isinstance(other, Iterable):
             return NotImplemented
@@ -70,7 +70,7 @@ class Members(Set[Any]):
 
 
 class RedisSet(MutableSet[Any]):
-    """A mutable set with O(1) add, discard, `in` and access to a member by its place."""
+    """A mutable set with O(1) add, discard, `in` and access by index."""
 
     __slots__ = ("items", "places")
 
@@ -83,13 +83,13 @@ class RedisSet(MutableSet[Any]):
         self.items: list[Any] = items
 
     def add(self, value: Any) -> None:
-        """Add a member; nothing happens when it is there."""
+        """Add a member, unless it is already present."""
         if value not in self.places:
             self.places[value] = len(self.items)
             self.items.append(value)
 
     def insert(self, value: Any) -> bool:
-        """Add a member and tell whether it is new."""
+        """Add a member, and return whether it is new."""
         places = self.places
         if value in places:
             return False
@@ -98,11 +98,11 @@ class RedisSet(MutableSet[Any]):
         return True
 
     def has(self, value: Any) -> bool:
-        """Whether it is a member; quicker than `in`."""
+        """Whether `value` is a member; faster than `in`."""
         return value in self.places
 
     def has_all(self, values: Iterable[Any]) -> bool:
-        """Whether all of them are members."""
+        """Whether all `values` are members."""
         places = self.places
         for value in values:  # noqa: SIM110  # a generator costs more than the look-up
             if value not in places:
@@ -110,11 +110,11 @@ class RedisSet(MutableSet[Any]):
         return True
 
     def discard(self, value: Any) -> None:
-        """Remove a member if it is there."""
+        """Remove a member if it is present."""
         self.take(value)
 
     def take(self, value: Any) -> bool:
-        """Remove a member and tell whether it was there."""
+        """Remove a member, and return whether it was present."""
         place = self.places.pop(value, None)
         if place is None:
             return False
@@ -138,7 +138,7 @@ class RedisSet(MutableSet[Any]):
         return member
 
     def pop(self) -> Any:
-        """Remove and return the member in the last place; raises KeyError when there is none."""
+        """Remove and return the last member. Raises KeyError if the set is empty."""
         if not self.items:
             raise KeyError("pop from an empty set")
         return self.take_at(len(self.items) - 1)
@@ -179,7 +179,7 @@ class RedisSet(MutableSet[Any]):
         return all(member in self for member in other)
 
     def add_all(self, members: list[Any]) -> None:
-        """Add members that differ from each other."""
+        """Add members from a list that has no duplicates."""
         places, items = self.places, self.items
         new = [member for member in members if member not in places]
         places.update(zip(new, range(len(items), len(items) + len(new)), strict=True))
@@ -193,7 +193,7 @@ class RedisSet(MutableSet[Any]):
 
     __copy__ = copy
 
-    # The operators of `Set` walk the other operand, whose order may be that of its hashes.
+    # The inherited operators iterate over the other operand, whose order may depend on hashes.
     def __or__(self, other: Any) -> Any:
         return self.union(other) if isinstance(other, (Set, set)) else NotImplemented
 

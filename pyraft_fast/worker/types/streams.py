@@ -1,10 +1,10 @@
-"""A stream: entries in the order of their ids, and groups of consumers that share them out.
+"""A stream: entries ordered by id, and the consumer groups that read them.
 
-An id is one number, its milliseconds times 2 ** 64 plus its sequence number. An entry is a tuple of
-its id, then its fields and values in turn.
+An id is a single int, milliseconds * 2 ** 64 + sequence number. An entry is a tuple of its id
+followed by alternating fields and values.
 
-Entries lie in blocks as large as those of Redis, since trimming with `~` removes whole blocks. So
-where one block ends and the next begins is part of the state, alike on every node.
+Entries are stored in blocks of the same size as in Redis, because trimming with `~` removes whole
+blocks. Block boundaries are therefore part of the state, and the same on every node.
 """
 
 from __future__ import annotations
@@ -20,20 +20,20 @@ from pyraft_fast.worker.types.blocks import Blocks
 SEQUENCE_BITS: Final = 64
 SEQUENCE_MAX: Final = 2**64 - 1
 ID_MAX: Final = 2**128 - 1
-UNKNOWN: Final = -1  # how many entries a group has read
-SHOWN_MAX: Final = 8  # words of an entry that count for a digest
+UNKNOWN: Final = -1  # in place of the number of entries that a group has read
+SHOWN_MAX: Final = 8  # digests include only the start of an entry, up to this index
 
 Entry = tuple[Any, ...]
 
 
 class Consumer:
-    """One who reads for a group; `pending` has the ids that it has not acknowledged."""
+    """A member of a group. `pending` holds the ids that it has not acknowledged."""
 
     __slots__ = ("name", "pending", "seen_ms")
 
     def __init__(self, name: str, seen_ms: int) -> None:
         self.name = name
-        self.seen_ms = seen_ms  # by the log's clock, as all times here
+        self.seen_ms = seen_ms  # like all times here, by the log's clock
         self.pending = Blocks()
 
 
@@ -49,19 +49,19 @@ class Delivery:
 
 
 class Group:
-    """Consumers among whom the entries behind `last_id` are shared out."""
+    """A consumer group, which distributes the entries after `last_id` among its consumers."""
 
     __slots__ = ("consumers", "deliveries", "last_id", "pending", "read")
 
     def __init__(self, last_id: int, read: int) -> None:
         self.last_id = last_id
-        self.read = read  # how many entries there were up to `last_id`, or UNKNOWN
+        self.read = read  # the number of entries ever added up to `last_id`, or UNKNOWN
         self.consumers: dict[str, Consumer] = {}
         self.deliveries: dict[int, Delivery] = {}
-        self.pending = Blocks()  # the ids of these
+        self.pending = Blocks()  # the keys of `deliveries`, sorted
 
     def deliver(self, entry_id: int, consumer: Consumer, time_ms: int, count: int) -> None:
-        """From now on an entry is pending with this consumer, whoever had it before."""
+        """Make an entry pending for this consumer, taking it from any previous one."""
         known = self.deliveries.get(entry_id)
         if known is None:
             self.deliveries[entry_id] = Delivery(consumer, time_ms, count)
@@ -75,7 +75,7 @@ class Group:
         known.time_ms, known.count = time_ms, count
 
     def settle(self, entry_id: int) -> bool:
-        """An entry is not pending any more; whether it was."""
+        """Remove an entry from the pending list, and return whether it was pending."""
         known = self.deliveries.pop(entry_id, None)
         if known is None:
             return False
@@ -84,7 +84,7 @@ class Group:
         return True
 
     def remove(self, consumer: Consumer) -> int:
-        """Forget a consumer with all that is pending; how much that was."""
+        """Remove a consumer and its pending entries, and return how many it had."""
         ids = consumer.pending.between(0)
         for entry_id in ids:
             del self.deliveries[entry_id]
@@ -112,25 +112,25 @@ class Stream:
 
     def __init__(self) -> None:
         self.entries = Blocks()
-        self.room = self.room_bytes = 0  # what the last block may still take
-        self.last_id = 0  # that was ever given
-        self.added = 0  # entries that there have ever been
-        self.deleted_id = 0  # the highest of an entry that was deleted, not trimmed
+        self.room = self.room_bytes = 0  # the space left in the last block
+        self.last_id = 0  # the last id assigned, even if its entry is gone
+        self.added = 0  # the number of entries ever added
+        self.deleted_id = 0  # the highest id deleted; trimming does not count
         self.groups: dict[str, Group] = {}
-        self.trail = 0  # stands for all changes that neither length nor ends show
+        self.trail = 0  # a running hash of changes that the length and ends do not reveal
 
     def __len__(self) -> int:
         return self.entries.size
 
     @property
     def first_id(self) -> int:
-        """The id of the first entry, 0 without any."""
+        """The id of the first entry, or 0 if the stream is empty."""
         blocks = self.entries.blocks
         return int(blocks[0][0][0]) if blocks else 0
 
     @property
     def items(self) -> list[Any]:
-        """What stands for the stream in a digest: bounded, and another after each change."""
+        """A short summary for digests, which differs after every change."""
         blocks = self.entries.blocks
         ends = [*blocks[0][0][1:SHOWN_MAX], *blocks[-1][-1][1:SHOWN_MAX]] if blocks else []
         ids = [self.first_id, self.last_id, self.deleted_id]
@@ -138,11 +138,11 @@ class Stream:
         return [self.entries.size, self.added, self.trail, *halves, *ends]
 
     def note(self, what: str, entry_id: int = 0) -> None:
-        """Let digests see a change of a group, or in the middle."""
+        """Make a change to a group, or in the middle of the stream, visible to digests."""
         self.trail = mix(self.trail ^ (entry_id & SEQUENCE_MAX), digest(what))
 
     def add(self, entry_id: int, words: list[Any]) -> None:
-        """Append an entry; its id is higher than `last_id`."""
+        """Append an entry, whose id must be higher than `last_id`."""
         entries = self.entries
         nbytes = ENTRY_BYTES + WORD_BYTES * len(words)
         for word in words:
@@ -150,7 +150,7 @@ class Stream:
         if self.room > 0 and self.room_bytes > nbytes:
             block = entries.blocks[-1]
             before = block[-1]
-            if len(before) == len(words) + 1:  # names are mostly the same: one text will do
+            if len(before) == len(words) + 1:  # field names usually repeat, so share the strings
                 for at in range(0, len(words), 2):
                     if before[at + 1] == words[at]:
                         words[at] = before[at + 1]
@@ -165,7 +165,7 @@ class Stream:
         self.added += 1
 
     def delete(self, entry_id: int) -> bool:
-        """Remove an entry; whether it was there."""
+        """Remove an entry, and return whether it existed."""
         at, place = self.entries.find((entry_id,))
         blocks = self.entries.blocks
         if at == len(blocks) or blocks[at][place][0] != entry_id:
@@ -178,13 +178,13 @@ class Stream:
         return True
 
     def trim(self, length: int | None, least_id: int, whole: bool, limit: int) -> int:
-        """Remove the oldest entries: all but `length`, or (None) those before `least_id`.
+        """Remove the oldest entries, down to `length` or, if that is None, up to `least_id`.
 
-        With `whole` only whole blocks go. At most `limit` entries are removed, if that is not 0.
-        Returns how many were.
+        With `whole`, only whole blocks are removed. A nonzero `limit` caps the number of entries
+        removed. Returns that number.
         """
         entries, blocks = self.entries, self.entries.blocks
-        removed = gone = 0  # entries, and blocks
+        removed = gone = 0  # counts of entries and of blocks
         for block in blocks:
             if length is not None:
                 over = entries.size - removed - length
@@ -208,7 +208,7 @@ class Stream:
         return removed
 
     def entry(self, entry_id: int) -> Entry | None:
-        """The entry with this id, if it is there."""
+        """The entry with this id, or None."""
         at, place = self.entries.find((entry_id,))
         blocks = self.entries.blocks
         if at == len(blocks) or blocks[at][place][0] != entry_id:
@@ -220,17 +220,17 @@ class Stream:
         """The first `count` entries with a higher id."""
         return self.entries.between((entry_id + 1,), None, count)
 
-    # What groups have read
+    # The progress of groups
 
     def has_gap_behind(self, entry_id: int) -> bool:
-        """Whether one may have been deleted from this id on, so that counting tells nothing."""
+        """Whether an entry at or after this id may have been deleted, making counts unreliable."""
         deleted_id = self.deleted_id
         if not deleted_id or deleted_id < entry_id or not self.entries.size:
             return False
         return deleted_id >= self.first_id
 
     def count_up_to(self, entry_id: int) -> int:
-        """How many entries there have been up to an id, as far as that can be told, or UNKNOWN."""
+        """The number of entries ever added up to an id, or UNKNOWN if that cannot be determined."""
         if not self.added:
             return 0
         if entry_id == self.last_id or (not self.entries.size and entry_id < self.last_id):
@@ -241,7 +241,7 @@ class Stream:
         return UNKNOWN
 
     def lag(self, group: Group) -> int | None:
-        """How many entries a group is yet to read; None where nobody knows."""
+        """The number of entries that a group has yet to read, or None if that is unknown."""
         read = group.read
         if not self.added:
             return 0
@@ -250,7 +250,7 @@ class Stream:
         return None if read == UNKNOWN else self.added - read
 
     def read_up_to(self, group: Group, entries: list[Entry]) -> None:
-        """Note that a group was given these entries, which are behind its last one."""
+        """Record that a group has received these entries, which follow its `last_id`."""
         if group.read != UNKNOWN and not self.has_gap_behind(entries[0][0]):
             group.read += len(entries)
         else:

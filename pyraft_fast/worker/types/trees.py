@@ -1,4 +1,4 @@
-"""A node of the tree commands: a dict whose own type keeps hash commands away from it."""
+"""The value type of the tree commands: a dict subclass, so that hash commands can refuse it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ class TreeNode(dict[str, Any]):
     __slots__ = ()
 
     def children(self) -> list[str]:
-        """Names of the child nodes, in the order they were made."""
+        """The names of the child nodes, in order of creation."""
         return [name for name, value in self.items() if isinstance(value, dict)]
 
     def attributes(self) -> dict[str, Any]:

@@ -1,7 +1,7 @@
-"""A sorted set: members by score, then by their bytes.
+"""A sorted set: members ordered by score, then by their bytes.
 
-A compiled sorted list (`_ranks`) answers ranks and ranges; a dict answers scores. The content
-decides every order a reply shows; the dict's own order decides nothing.
+A compiled sorted list (`_ranks`) provides ranks and ranges, and a dict provides scores. The order
+of a reply depends only on the contents, never on the order of the dict.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ class SortedSet:
         self.entries = Ranks(self.scores.items())
 
     def add(self, member: str, score: float) -> bool:
-        """Set a member's score; True when the member is new."""
+        """Set a member's score, and return whether the member is new."""
         scores = self.scores
         old = scores.get(member)
         if old is None:
@@ -38,7 +38,7 @@ class SortedSet:
         return False
 
     def discard(self, member: str) -> bool:
-        """Remove a member; True when it was there."""
+        """Remove a member, and return whether it was present."""
         score = self.scores.get(member)
         if score is None:
             return False
@@ -51,30 +51,30 @@ class SortedSet:
         return self.scores.get(member)
 
     def rank(self, member: str) -> int | None:
-        """The member's place from the lowest score, or None."""
+        """The member's rank, counted from the lowest score, or None."""
         score = self.scores.get(member)
         return None if score is None else self.entries.place(member, score)
 
     def pop_at(self, place: int) -> tuple[str, float]:
-        """Remove and return (member, score) at `place`, 0 lowest or -1 highest."""
+        """Remove and return (member, score) at rank `place`; 0 is the lowest and -1 the highest."""
         pair = self.entries.pop_at(place)
         del self.scores[pair[0]]
         return pair
 
     def slice(self, start: int, stop: int, backwards: bool = False) -> list[tuple[str, float]]:
-        """(member, score) at places `start` <= i < `stop`, highest first when `backwards`."""
+        """The (member, score) pairs with `start` <= rank < `stop`, highest first if `backwards`."""
         return self.entries.pairs(start, stop, backwards)
 
     def flat(self, start: int, stop: int, backwards: bool = False) -> list[str | float]:
-        """The same as one list: member, score, member, score ..."""
+        """Like `slice`, as a flat list: member, score, member, score ..."""
         return self.entries.flat(start, stop, backwards)
 
     def members(self, start: int, stop: int, backwards: bool = False) -> list[str]:
-        """The members at places `start` <= i < `stop`, highest first when `backwards`."""
+        """Like `slice`, without the scores."""
         return self.entries.members(start, stop, backwards)
 
     def delete(self, start: int, stop: int) -> int:
-        """Remove the places `start` <= i < `stop`; returns how many."""
+        """Remove the members with `start` <= rank < `stop`, and return their number."""
         gone = self.entries.members(start, stop)
         self.entries.delete(start, stop)
         for member in gone:
@@ -82,18 +82,18 @@ class SortedSet:
         return len(gone)
 
     def place_of_score(self, score: float, above: bool) -> int:
-        """The first place whose score is at least `score`, or greater when `above`."""
+        """The first rank whose score is at least `score`, or greater than it if `above`."""
         return self.entries.place_of_score(score, above)
 
     def place_of_key(self, key: str, above: bool) -> int:
-        """The first place whose byte text is at least `key`, or greater when `above`.
+        """The first rank whose byte text is at least `key`, or greater than it if `above`.
 
-        Meaningful only where all scores are alike, as for Redis' lexical ranges.
+        As with Redis' lexical ranges, this is meaningful only if all scores are equal.
         """
         return self.entries.place_of_key(key, above)
 
     def items(self) -> list[tuple[str, float]]:
-        """All (member, score), lowest first."""
+        """All (member, score) pairs, lowest first."""
         return self.slice(0, len(self.entries))
 
     def copy(self) -> SortedSet:
