@@ -26,11 +26,13 @@ IDLE = {
     "RPOP none": None, "ZREM z nobody": 0, "ZREM none a": 0, "ZPOPMIN none": [],
     "ZPOPMAX none": [], "HSETNX h f 2": 0, "HDEL h none": 0, "HDEL none f": 0, "SETNX k 2": 0,
     "GETDEL none": None, "DEL none nor this": 0, "UNLINK none": 0,
+    "SET k 2 NX": None, "SET k 2 px 100000 nx": None,
 }  # fmt: skip
 MADE = ("SADD s a b c", "RPUSH l 1", "ZADD z 1 m", "HSET h f 1", "SET k 1", "SET due 1 PX 5")
 BUSY = {
     "SADD s a z": 1, "SREM s a": 1, "SPOP one": "m", "LPOP l": "1", "ZREM z m": 1,
     "HSETNX h g 1": 1, "HDEL h f": 1, "SETNX none 1": 1, "GETDEL k": "1", "DEL none s": 1,
+    "SET none 1 NX PX 100000": "OK",
 }  # fmt: skip
 
 
@@ -59,6 +61,20 @@ def test_what_changes_nothing_is_answered_by_a_round(tmp_path: Path, level: str)
         look_again(node)
         found = node.engine.submit(["SADD", "s", "a"]).get(10)
         assert (found, len(log.records)) == (0, entries)
+
+
+@pytest.mark.parametrize("database", [0, 3])
+def test_a_held_lock_skips_the_log_amid_other_sets(tmp_path: Path, database: int) -> None:
+    log = FakeLog()
+    with running(tmp_path, log) as node, node.client() as client:
+        client.ask(f"SELECT {database}", "SET lock me NX")
+        lines = ("SET a NX", "SET b 1 EX 100", "SET lock you NX GET EX 100")
+        for _ in range(100):
+            entries, rounds = len(log.records), len(log.reads)
+            assert [client.ask(line) for line in lines] == ["OK", "OK", "me"]
+        assert (len(log.records), len(log.reads)) == (entries + 2, rounds + 1)
+        assert client.ask("SET lock you NX EX 0") == "-ERR invalid expire time in 'set' command"
+        assert client.ask("DEL lock", "SET lock you NX") == [1, "OK"]
 
 
 @pytest.mark.parametrize("is_taken_for_idle", [False, True])

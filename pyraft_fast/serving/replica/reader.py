@@ -185,8 +185,10 @@ class Reader:
 
         One behind a write that its origin has in the open batch goes with that.
         """
-        if row.idle is None or origin.batch_serial == self.proposer.serial:
+        if len(words) < row.idle_least or origin.batch_serial == self.proposer.serial:
             return False
+        if row.idle is None or (row.idle_if is not None and not row.idle_if(words)):
+            return False  # SET ... EX neither waits for a round nor lowers the score of SET ... NX
         if row.idle_score >= IDLE_SCORE_MIN:
             return True
         if row.idle_rest > 0:
@@ -212,6 +214,8 @@ class Reader:
         be in the middle of a handler.
         """
         if row.idle is None or row.idle_score < IDLE_SCORE_MIN:
+            return False
+        if len(words) < row.idle_least or (row.idle_if is not None and not row.idle_if(words)):
             return False
         if origin.batch_serial == self.proposer.serial:
             return False

@@ -10,6 +10,8 @@ cdef class Row(Signature):
     cdef public bint connection
     cdef public bint at_once
     cdef public object idle
+    cdef public object idle_if
+    cdef public Py_ssize_t idle_least
     cdef public Py_ssize_t idle_score
     cdef public Py_ssize_t idle_rest
     cdef public object weigh

@@ -53,6 +53,8 @@ class Row(Signature):
         self.offset = 0
         self.connection = self.at_once = False
         self.idle: Callable[[Any, Any], Any] | None = None
+        self.idle_if: Callable[[Any], bool] | None = None  # which calls may be idle, if not all
+        self.idle_least = 0  # calls with fewer words never are
         self.idle_score = self.idle_rest = 0
         self.weigh: Callable[[Any, Any], int] | None = None
         self.weigh_least = 0

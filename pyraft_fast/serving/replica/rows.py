@@ -178,6 +178,7 @@ class Rows:
             inner = Row(row.name, within(whole.function, number), row.least, row.most, row.failures)
             inner.read, inner.write, inner.offset = whole.read, whole.write, offset
             inner.idle = None if whole.idle is None else within(whole.idle, number)
+            inner.idle_if, inner.idle_least = whole.idle_if, whole.idle_least
             inner.weigh = None if whole.weigh is None else within(whole.weigh, number)
             inner.weigh_least = whole.weigh_least
             inner.tally = whole.tally
@@ -265,6 +266,7 @@ class Rows:
             row.function = self._writing(function)
             idle = idle_answer_of(function)
             row.idle = None if idle is None else self._reading(idle)
+            row.idle_if, row.idle_least = marks_of(function).idle_if, marks_of(function).idle_least
             row.weigh, row.weigh_least = weigher_of(function)
             if marks_of(function).grows is not False:
                 row.grows = partial(may_grow, function, self._host)

@@ -174,7 +174,7 @@ def _pop_many(store: Store, words: Words, left: bool) -> Any:
 
 
 def clip(start: int, end: int, size: int) -> tuple[int, int]:
-    """Convert Redis' inclusive, possibly negative range to (start, stop); empty if start >= stop."""
+    """Turn Redis' inclusive, possibly negative range into (start, stop); empty if start >= stop."""
     if start < 0:
         start += size
         if start < 0:

@@ -111,10 +111,32 @@ def _weigh_set(node: Any, words: Words) -> int:
     return of_old_and_new(node, words) if has_get else 0
 
 
+def _has_nx(words: Words) -> bool:
+    for at in range(3, len(words)):
+        word = words[at]
+        if isinstance(word, str) and (word == "NX" or word == "nx"):
+            return True
+    return False
+
+
+def _already_set(node: Any, words: Words) -> Any:
+    """Answer SET ... NX without the log if the key exists, as it does while a lock is held."""
+    store: Store = node.store
+    options, unit, when = _read_options(words, 3, "set")
+    if "NX" not in options or not store.has(words[1]):
+        return NotImplemented
+    if unit:
+        deadline_of(store, when, unit, "set")  # an invalid expiry is an error even so
+    return do_get(node, words) if "GET" in options else None
+
+
 @COMMANDS.write(
     "SET key value [NX|XX] [GET] [EX seconds] [PX ms] [EXAT time] [PXAT ms-time] [KEEPTTL]",
     "1.0.0",
     "Sets a string.",
+    idle=_already_set,
+    idle_if=_has_nx,
+    idle_least=4,
     weigh=_weigh_set,
     weigh_least=4,
 )
