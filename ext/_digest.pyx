@@ -253,7 +253,9 @@ cdef class Notes:
         PyDict_Clear(self.fetched)
 
     cdef int clearing(self, Keyspace data) except -1:
-        """All keys are about to go."""
+        """All keys are about to go. Every waiting client looks again."""
+        if self.asked is not None:
+            self.hits.update(dict.fromkeys(self.asked))
         watcher = self.watcher  # it may end its watch meanwhile
         if watcher is not None:
             for key in list(self.watched):
@@ -266,8 +268,6 @@ cdef class Notes:
         if self.noting():
             self.clearing(mine)
             self.clearing(others)
-            if self.asked is not None:
-                self.hits.update(dict.fromkeys(self.asked))
             self.clear()
         return 0
 
