@@ -24,7 +24,7 @@ from tests.test_dockerfile import build_wheel
 ROOT = Path(__file__).resolve().parents[1]
 EXTENSIONS = (
     "_ahead", "_dice", "_digest", "_elements", "_entry", "_glob", "_hub", "_lua", "_memory",
-    "_pen", "_quorum", "_ranks", "_rdb", "_resp", "_ring", "_slot", "_system", "_wire",
+    "_hll", "_pen", "_quorum", "_ranks", "_rdb", "_resp", "_ring", "_slot", "_system", "_wire",
 )  # fmt: skip
 
 

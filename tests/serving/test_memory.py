@@ -11,11 +11,11 @@ import pytest
 from pyraft_fast.errors import OutOfMemory, TryAgain
 from pyraft_fast.limits import MIB
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving.replica import memory
 from pyraft_fast.serving.replica.evicting import Evicting
 from pyraft_fast.serving.replica.fill import Fill
 from pyraft_fast.serving.upgrades.agreeing import Program, encode
 from pyraft_fast.worker.commands.eviction import Policy
+from pyraft_fast.worker.data.footprint import Footprint
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.growth import no_growth
 from tests.serving.fake import Client, FakeLog, FakeNode, eventually, running, service
@@ -41,7 +41,7 @@ class Usage:
 @pytest.fixture
 def usage(monkeypatch: pytest.MonkeyPatch) -> Usage:
     made = Usage()
-    monkeypatch.setattr(memory, "used_bytes", made)
+    monkeypatch.setattr(Footprint, "used_bytes", made)
     return made
 
 

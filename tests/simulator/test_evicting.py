@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.serving.replica import memory
 from pyraft_fast.worker.commands.eviction import Policy
+from pyraft_fast.worker.data.footprint import Footprint
 from tests.samples import IS_LONG
 from tests.simulator import Options
 from tests.simulator.run import Simulation
@@ -38,7 +38,7 @@ def test_nodes_stay_equal_while_the_leader_removes_keys(monkeypatch: pytest.Monk
         return keys
 
     monkeypatch.setattr(Policy, "choose", count)
-    monkeypatch.setattr(memory, "used_bytes", lambda: 980)
+    monkeypatch.setattr(Footprint, "used_bytes", lambda self: 980)
     for seed in range(1, SEEDS + 1):
         simulation = Simulation(seed, Options(nodes=3, kinds=()))
         simulation.shape = replace(

@@ -57,6 +57,6 @@ def test_what_changes_in_another_database_is_noted_while_that_is_wanted() -> Non
 @pytest.mark.parametrize("item", [(-1, None), ("", None), (10_000, None), (0, "16")])
 def test_a_malformed_database_in_a_snapshot_is_refused(item: tuple[Any, Any]) -> None:
     databases = Store().databases
-    with pytest.raises(StorageError, match="a snapshot has a database"):
+    with pytest.raises(StorageError, match="a snapshot has an invalid database"):
         databases.load(*item)
     assert databases.count == COUNT_FIRST

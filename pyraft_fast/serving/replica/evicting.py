@@ -1,8 +1,7 @@
-"""Removes keys through the log while a node has too little memory: the leader names them.
+"""Evicts keys through the log: the leader names them in commands of bounded size.
 
-Each command names a bounded number of keys. Behind each the memory is measured anew, and what is
-under way counts as gone, so nothing goes that need not. It refuses to know how much is too much
-(`memory`).
+Memory is measured again after each command, and keys in flight count as already gone, so no more
+are evicted than necessary. `memory` decides how much to evict.
 """
 
 from __future__ import annotations
@@ -20,12 +19,12 @@ from pyraft_fast.worker.commands.eviction import ALL, EVICT, Policy
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.records import level_of
 
-KEYS_MAX: Final = 2000  # in one command: to choose them takes some milliseconds
-KEYS_BYTES_MAX: Final = MIB  # their names
+KEYS_MAX: Final = 2000  # per command; choosing them takes a few milliseconds
+KEYS_BYTES_MAX: Final = MIB  # of key names per command
 
 
 class Removal(Origin):
-    """Who waits for the answers to the commands that remove keys."""
+    """Waits for the replies to one round of eviction commands."""
 
     def __init__(self, done: Callable[[], None]) -> None:
         super().__init__()
@@ -37,7 +36,7 @@ class Removal(Origin):
 
 
 class Evicting:
-    """Loop thread only."""
+    """Chooses keys and proposes their eviction. Loop thread only."""
 
     def __init__(
         self,
@@ -48,10 +47,10 @@ class Evicting:
     ) -> None:
         self._store = store
         self._proposer = proposer
-        self._need = need  # lets the log come to a level, or says why not
+        self._need = need  # raises the agreement level, or returns why it cannot
         self._dice = Dice(seed)
-        self.under_way = 0  # keys that are named in commands without an answer
-        self.finds_none = False  # no key may go
+        self.under_way = 0  # keys in commands that have not been answered yet
+        self.finds_none = False  # the policy has no candidates
 
     def remove(
         self,
@@ -61,9 +60,9 @@ class Evicting:
         uses: Uses | None,
         then: Callable[[], None],
     ) -> bool:
-        """Let about this share of the keys go, as far as one command names them.
+        """Evict about this share of the candidate keys, up to KEYS_MAX.
 
-        Whether more should go at once.
+        Returns whether the caller should continue right away.
         """
         stores = [one for one in self._store.databases.selectable() if policy.keys(one)]
         total = sum(len(policy.keys(store)) for store in stores)
@@ -80,7 +79,7 @@ class Evicting:
                 for words in self._commands(policy, store, keys):
                     self._proposer.write(removal, words, offset_of(store))
                 named += len(keys)
-            except CommandError:  # a key that no command can name: others are chosen next time
+            except CommandError:  # a key that cannot be logged; the next round picks others
                 continue
         self.under_way += named
         return 0 < named < wanted
@@ -90,7 +89,7 @@ class Evicting:
         then()
 
     def _commands(self, policy: Policy, store: Store, keys: list[str]) -> Iterator[list[str]]:
-        """What removes these keys, also on nodes of the last release."""
+        """The commands that evict these keys, in a form that every member can apply."""
         if not keys:
             return
         if self._need(level_of(EVICT.lower()), EVICT.lower()) is None:
@@ -102,12 +101,12 @@ class Evicting:
 
 
 def offset_of(store: Store) -> int:
-    """At which commands of the log work on the keys of a store that clients can select."""
+    """The worker offset that addresses a numbered database in the log."""
     return -store.number if isinstance(store.number, int) else 0
 
 
 def _bounded(keys: list[str]) -> list[str]:
-    """As many of them as one command should name: always the first."""
+    """As many keys as fit into one command, and always at least the first."""
     sizes = accumulate(map(len, keys))
     return [key for at, (key, size) in enumerate(zip(keys, sizes, strict=True))
             if not at or size <= KEYS_BYTES_MAX]  # fmt: skip

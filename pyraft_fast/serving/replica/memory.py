@@ -1,22 +1,18 @@
-"""How much memory this node uses, and what follows when that is more than it may.
+"""Enforces maxmemory, using the measurements of `worker.data.footprint`.
 
-What counts is what this process holds, without what is free inside it and goes to its next objects.
-A snapshot's fork is another process, and shares these pages.
-
-Near the limit the leader removes keys (`evicting`), if the policy allows that, for its own sake and
-for that of nodes that are fuller. Above it commands that may need more memory are refused before
-they get into the log: on the node that is full, since nobody else knows, and on all nodes where the
-leader is full. What the others write a follower has to apply, however full it is. So it says so.
+Near the limit the leader evicts keys (`evicting`) if the policy allows it, both for itself and for
+nodes that are fuller. Above the limit, commands that may need more memory are refused before they
+reach the log. A full leader makes all nodes refuse them. A full follower refuses only its own
+clients; it still has to apply the writes of other nodes, and logs a warning about that.
 """
 
 from __future__ import annotations
 
 import asyncio
-import os
 import time
 from typing import Any, Final
 
-from pyraft_fast._memory import Uses, free_bytes
+from pyraft_fast._memory import Uses
 from pyraft_fast.limits import MIB
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.replica.evicting import Evicting
@@ -24,37 +20,24 @@ from pyraft_fast.serving.replica.fill import Fill
 from pyraft_fast.serving.upgrades.versions import Versions
 from pyraft_fast.settings import NO_EVICTION, Settings
 from pyraft_fast.worker.commands.eviction import Policy
+from pyraft_fast.worker.data.footprint import Footprint
 from pyraft_fast.worker.notifications.changes import TICKS_PER_SECOND
 
 LOOK_SECONDS: Final = 0.1
-LOOK_SECONDS_NEAR: Final = 0.01  # when there is not much left
-LOOK_SHARE_MAX: Final = 0.02  # of the time
+LOOK_SECONDS_NEAR: Final = 0.01  # when close to the limit
+LOOK_SHARE_MAX: Final = 0.02  # of the time may be spent on measuring
 NEAR: Final = 0.9  # of the limit
-REMOVE_FROM: Final = 0.97  # of the limit on keys go
+REMOVE_FROM: Final = 0.97  # eviction starts at this share of the limit
 REMOVE_TO: Final = 0.95
-REMOVING_SHARE_MAX: Final = 0.1  # as `LOOK_SHARE_MAX`, between commands that remove keys
-AHEAD_MAX: Final = 0.2  # of its limit, by which another node may be fuller and count here
-BEHIND_MAX: Final = 0.05  # of the limit, by which writes may pass it while keys are removed
-BEHIND_BYTES_MAX: Final = 16 * MIB  # and beside that: small limits are passed within a moment
+REMOVING_SHARE_MAX: Final = 0.1  # like `LOOK_SHARE_MAX`, between eviction commands
+AHEAD_MAX: Final = 0.2  # the leader makes up for a node that is fuller by up to this share
+BEHIND_MAX: Final = 0.05  # writes may exceed the limit by this share during eviction,
+BEHIND_BYTES_MAX: Final = 16 * MIB  # plus this much, since a small limit is exceeded quickly
 SAY_AGAIN_SECONDS: Final = 600.0
 
 
-def held_bytes() -> int:
-    """Resident memory of this process; 0 where /proc cannot tell."""
-    try:
-        with open("/proc/self/statm", encoding="ascii") as file:
-            return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
-    except (OSError, ValueError, IndexError):
-        return 0
-
-
-def used_bytes() -> int:
-    """The same without what is free inside."""
-    return max(0, held_bytes() - free_bytes())
-
-
 class Memory:
-    """Loop thread only."""
+    """Measures memory periodically, and refuses writes or evicts keys. Loop thread only."""
 
     def __init__(
         self,
@@ -71,15 +54,15 @@ class Memory:
         self._versions = versions
         self._leader = ""
         self._timer: asyncio.TimerHandle | None = None
-        self._look_at = 0.0  # loop time of that
+        self._look_at = 0.0  # when the timer fires
         self._leads = False
-        self._empty_bytes = used_bytes()  # before there are data
+        self._footprint = Footprint(host.store)
         self._heard: dict[str, tuple[float, float]] = {}  # how much fuller others are, and when
         self._is_removing = False
-        self._cost_seconds = 0.0  # of a look
+        self._cost_seconds = 0.0  # of one measurement
         self._said: dict[str, float] = {}
         self.uses: Uses | None = None
-        self.used_bytes = 0  # when it was looked at last
+        self.used_bytes = 0  # at the last measurement
         self.fill = Fill()
 
     def lead(self, leads: bool, leader: str) -> None:
@@ -90,18 +73,19 @@ class Memory:
             self.look()
 
     def second_passed(self) -> None:
-        """Look, if nothing else does."""
+        """Return free memory, and run a check unless one is scheduled."""
+        self._footprint.second_passed()
         if self._timer is None:
             self.look()
 
     def look(self) -> None:
-        """Do what follows from the memory, the settings and what others say; and look again."""
+        """Check memory use against the limit, act on it, and schedule the next check."""
         self.stop()
         self._note_uses()
         limit, share = self._settings.memory_bytes_max, 0.0
         if limit:
             began = time.thread_time()
-            self.used_bytes = used_bytes()
+            self.used_bytes = self._footprint.used_bytes()
             self._cost_seconds = time.thread_time() - began
             share = self.used_bytes / limit
             pause = LOOK_SECONDS_NEAR if share > NEAR else LOOK_SECONDS
@@ -111,7 +95,7 @@ class Memory:
         self._judge(share)
 
     def _look_in(self, seconds: float) -> None:
-        """Look by then, or sooner if that is due."""
+        """Schedule a check, unless an earlier one is already scheduled."""
         at = self._loop.time() + seconds
         if self._timer is None or at < self._look_at:
             self.stop()
@@ -119,7 +103,7 @@ class Memory:
             self._timer = self._loop.call_later(seconds, self.look)
 
     def stop(self) -> None:
-        """Look no more."""
+        """Cancel the next check."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -142,28 +126,28 @@ class Memory:
             self._say(share)
 
     def _say(self, share: float) -> None:
-        """Writes are refused, or worse."""
+        """Warn that this node is full, at most once every ten minutes."""
         used = f"this node uses {self.used_bytes // MIB:,} MB, {share:.0%} of its maxmemory"
         if self._leads:
-            more = "writes that may need more are refused on all nodes"
+            more = "writes that may need more memory are refused on all nodes"
         else:
             more = (
-                "writes of its own clients are refused, but what other nodes write comes here all "
-                "the same: give it more memory, or the leader a lower maxmemory"
+                "writes of its own clients are refused, but it still has to apply those of other "
+                "nodes. Give it more memory, or lower the leader's maxmemory"
             )
         now = self._loop.time()
         if now - self._said.get(more, -SAY_AGAIN_SECONDS) >= SAY_AGAIN_SECONDS:
             self._said[more] = now
             self._host.log_warn(f"{used}: {more}")
 
-    # Removing keys
+    # Evicting
 
     @property
     def _evicts(self) -> bool:
         return self._settings.eviction != NO_EVICTION and self._settings.memory_bytes_max > 0
 
     def _note_uses(self) -> None:
-        """Know which keys are used as long as the policy asks for that."""
+        """Track key accesses for as long as the policy needs them."""
         how = Policy.of(self._settings.eviction).how if self._evicts else ""
         uses = None
         if how in TICKS_PER_SECOND:
@@ -178,7 +162,7 @@ class Memory:
             self._host.store.changes.note_uses(uses)
 
     def _remove(self, share: float) -> None:
-        """Let keys go, if this node or a fuller one has less room than there should be."""
+        """Evict keys if this node, or a fuller one, is too close to its limit."""
         if not self._evicts:
             return
         share += self._ahead(share)
@@ -186,21 +170,19 @@ class Memory:
             self._is_removing = False
             return
         self._is_removing = True
-        surplus = self.used_bytes * (1 - REMOVE_TO / share)
-        of_keys = max(self.used_bytes - self._empty_bytes, surplus)
         settings = self._settings
         if self._evicting.remove(
-            Policy.of(settings.eviction), surplus / of_keys, settings.eviction_samples, self.uses,
-            self._removed,
+            Policy.of(settings.eviction), 1 - REMOVE_TO / share, settings.eviction_samples,
+            self.uses, self._removed,
         ):  # fmt: skip
-            self._look_in(0)  # when what has come meanwhile is done: as much goes as comes
+            self._look_in(0)  # continue after the next turn, to keep pace with incoming writes
 
     def _removed(self) -> None:
-        """A command that removes keys has ended."""
+        """Called when an eviction command has finished."""
         self._look_in(self._cost_seconds / REMOVING_SHARE_MAX)
 
     def _ahead(self, share: float) -> float:
-        """How much fuller another node is; one that is much fuller has to look after itself."""
+        """How much fuller than this node the fullest other node is, capped at AHEAD_MAX."""
         fills = self._versions.fills()
         for nid, (fill, at) in fills.items():
             if self._heard.get(nid, (0.0, 0.0))[1] != at:
@@ -209,12 +191,11 @@ class Memory:
         return min(AHEAD_MAX, max(0.0, *ahead)) if ahead else 0.0
 
     def facts(self) -> dict[str, Any]:
-        """What INFO shows."""
+        """The figures for INFO."""
         return {
-            "used_memory": used_bytes(),
-            "used_memory_rss": held_bytes(),
-            "used_memory_startup": self._empty_bytes,
+            **self._footprint.facts(),
             "maxmemory": self._settings.memory_bytes_max,
             "maxmemory_policy": self._settings.eviction,
             "evicted_keys": self._host.store.changes.evicted,
+            "expired_keys": self._host.store.databases.expired_keys,
         }

@@ -258,7 +258,7 @@ class Store:
         self.deadlines.pop(key, None)
 
     def set_ttl(self, key: Key, ts: float) -> None:
-        """Expire the key at `ts`, in epoch seconds. Later clock adjustments do not alter its TTL."""
+        """Expire the key at `ts`, in epoch seconds. Later clock changes do not alter its TTL."""
         self.set_deadline(key, round(ts * 1000) - self.shift_ms)
 
     def set_deadline(self, key: Key, deadline: int) -> None:
