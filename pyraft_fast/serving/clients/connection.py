@@ -241,7 +241,11 @@ class Connection(Origin):
                     break
             elif row.read:
                 group = self._read(row, words, group)
-            elif row.idle is not None and reader.is_idle(self, row, words):
+            elif (
+                row.idle is not None
+                and len(words) >= row.idle_least
+                and reader.is_idle(self, row, words)
+            ):
                 row.tally.calls += 1
                 group = reader.join_idle(self, row, words, group)
             elif row.at_once:
