@@ -144,7 +144,7 @@ class Life(DataView):
         self._web = Web(self.engine, listener)
         forks.watch(self._web)
         self._web.start()
-        to_whom = ", to everybody who can reach that" if self._web.is_open else ""
+        to_whom = ", to everybody who may call INFO" if self._web.is_public else ""
         self.log_info(f"shows its state at http://{self.settings.http}/{to_whom}")
 
     def _stop_web(self) -> None:

@@ -76,7 +76,7 @@ def test_consensus_gets_the_password_of_the_key_from_its_file(tmp_path: Path) ->
 def test_clients_log_in_with_or_without_the_line_end(tmp_path: Path) -> None:
     with running(tmp_path, password="word\n") as node, node.client() as client:
         assert client.ask("AUTH word") == "OK"
-        assert client.ask(["AUTH", "word\n"]) == "OK"
-        assert client.ask(["AUTH", "word "]).startswith("-WRONGPASS")
+        assert client.ask('AUTH "word\\n"') == "OK"
+        assert client.ask('AUTH "word "').startswith("-WRONGPASS")
     (warning,) = check_files(settings("--requirepass", "word\n"))
     assert "line end" in warning

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import argparse
+import logging
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +16,7 @@ import pytest
 from pyraft_fast import RaftNode, raft
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.settings import SETTINGS, Settings
-from pyraft_fast.worker.admin.config import change_settings
+from pyraft_fast.worker.admin.config import change_settings, show_settings
 
 OPERATIONS = Path(__file__).resolve().parents[1] / "docs" / "operations.md"
 HERE = ("1", "127.0.0.1:5010")
@@ -208,6 +209,20 @@ def test_a_variable_without_flags_is_named(
     monkeypatch.setenv("NODE", flags)
     with pytest.raises(ConfigError, match=said):
         raft.make_default_node(variable="NODE")
+
+
+def test_config_set_changes_what_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    settings, logger = Settings(*HERE), logging.getLogger("pyraft_fast.serving")
+    caplog.set_level(logging.INFO, "pyraft_fast")
+    for wanted in ({"loglevel": "loud"}, {"loglevel": "debug", "timeout": "x"}):
+        with pytest.raises(CommandError):
+            change_settings(settings, wanted)
+    assert show_settings(settings)["loglevel"] == "notice"
+    for name in ("debug", "verbose", "nothing", "notice", "warning"):
+        change_settings(settings, {"loglevel": name.upper()})
+        assert show_settings(settings)["loglevel"] == name
+        logger.info(name)
+    assert caplog.messages == ["debug", "verbose", "notice"]
 
 
 def test_arguments_that_do_not_exist_are_named() -> None:

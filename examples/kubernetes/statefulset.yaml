@@ -37,8 +37,8 @@ spec:
             - -a=$(POD_NAME).pyraft-fast-nodes.$(NAMESPACE).svc:5010
             - --bind=0.0.0.0
             - -e=pyraft-fast-nodes.$(NAMESPACE).svc:5010
-            - --expect=3 # who found the cluster; more replicas join it later
-            - --requirepass=$(PASSWORD)
+            - --expect=3 # the founding nodes; more replicas join it later
+            - --requirepass-file=/secrets/password
             - --cluster-secret-file=/secrets/cluster-secret
             - --http=0.0.0.0:8080
           env:
@@ -46,8 +46,6 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            - name: PASSWORD
-              valueFrom: {secretKeyRef: {name: pyraft-fast, key: password}}
           ports:
             - {name: redis, containerPort: 5010}
             - {name: nodes, containerPort: 5011}
@@ -82,6 +80,7 @@ spec:
             secretName: pyraft-fast
             defaultMode: 0440
             items:
+              - {key: password, path: password}
               - {key: cluster-secret, path: cluster-secret}
   volumeClaimTemplates:
     - metadata:

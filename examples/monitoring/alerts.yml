@@ -86,3 +86,46 @@ groups:
         annotations:
           summary: "a handler keeps {{ $labels.instance }} from answering"
           description: SLOWLOG GET names it when it has ended.
+
+      - alert: PyraftReplayInProgress
+        expr: pyraft_replaying == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is still catching up with the log"
+          description: Do not stop another node yet. /readyz shows the progress.
+
+      - alert: PyraftMemoryNearlyFull
+        expr: pyraft_memory_used_bytes / (pyraft_memory_limit_bytes > 0) > 0.9 + 0.1 * pyraft_memory_evicts
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of maxmemory"
+          description: Writes are about to be refused. Raise the limit or delete keys. (A node that evicts keys alerts only above the limit.)
+
+      - alert: PyraftCertificateExpiresSoon
+        expr: pyraft_certificate_expiry_time_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "the {{ $labels.credential }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+
+      - alert: PyraftCertificateExpiring
+        expr: pyraft_certificate_expiry_time_seconds - time() < 2 * 86400
+        labels: {severity: critical}
+        annotations:
+          summary: "the {{ $labels.credential }} of {{ $labels.instance }} expires within two days, or has expired"
+
+      - alert: PyraftCredentialReloadFailed
+        expr: pyraft_credential_reload_failed == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "the {{ $labels.credential }} of {{ $labels.instance }} is missing or was refused"
+          description: The node still uses the old one, but will not have it after a restart. Its log names the file and the cause.
+
+      - alert: PyraftSecretChanged
+        expr: increase(pyraft_credential_changes_total{credential="cluster secret"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "the cluster secret of {{ $labels.instance }} has changed"
+          description: This is expected during a rotation. Otherwise restore the file, or the node will be cut off when its links reconnect.

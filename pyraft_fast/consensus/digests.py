@@ -1,7 +1,7 @@
 """Passes notes about digests between the guards of the members, beside everything Raft says.
 
-The notes are bytes to this process: what they mean is known to the serving sides alone. They
-ride on the links that are there, are never waited for, and are lost where a link is down.
+The notes are bytes to this process: only reports of `readiness` are read here. They
+travel on the links that are there, are never waited for, and are lost where a link is down.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ from pyraft_fast._system import give_back_memory, steady_ms
 from pyraft_fast._wire import Frame, decode_message, encode_frame, encode_message
 from pyraft_fast.compiled import mypyc_attr
 from pyraft_fast.consensus.clock import ClusterClock
-from pyraft_fast.consensus.digests import read_note
+from pyraft_fast.consensus.digests import read_note, send_note
 from pyraft_fast.consensus.diskwork import After, Call, LogWriter, Write
 from pyraft_fast.consensus.fetching import Fetching
 from pyraft_fast.consensus.forward import Proposal, decode_forward, encode_forward
@@ -37,6 +37,7 @@ from pyraft_fast.consensus.incoming import PeerServer
 from pyraft_fast.consensus.lease_notice import LeaseNotice
 from pyraft_fast.consensus.peers import PeerLinks, Target
 from pyraft_fast.consensus.publish import Publisher, SnapshotPlace
+from pyraft_fast.consensus.readiness import PeerReadiness
 from pyraft_fast.consensus.resending import Resending
 from pyraft_fast.consensus.room import Room
 from pyraft_fast.consensus.serving_side import Intake, Serving, Slot
@@ -105,6 +106,7 @@ class Driver:
         )  # fmt: skip
         self.fetching = Fetching(self)
         self.heard: dict[str, float] = {}  # when each peer's last frame came, loop time
+        self.readiness = PeerReadiness(self.raft.ready)
         self.intake = Intake(parts.slot, self._me.incarnation, self.propose)
         self._turn_due = False
         self._followed: tuple[Membership, Membership] | None = None
@@ -179,6 +181,7 @@ class Driver:
             self._ticks_to_slow = SLOW_TICKS
             self.sender.tick()
             self.witness.look()
+            self.readiness.expire(self._loop.time())
             self.room.look()
             self._release_old()
         self._notice.tick(count)
@@ -248,6 +251,8 @@ class Driver:
 
     def link_up(self, nid: str) -> None:
         """A link opened: go on with what it is for."""
+        if self.readiness.own_note:
+            send_note(self._links, self.raft.membership, nid, self.readiness.own_note)
         self.sender.link_up(nid)
         self.receiver.link_up(nid)
         self._tell(None)
@@ -286,6 +291,7 @@ class Driver:
         """A node opened its link to this one: it is reachable where it says."""
         self.heard[caller.nid] = self._loop.time()
         self._follow()
+        self.readiness.forget(caller.nid)
         self._links.hint(caller.nid, caller.addr)
 
     def peer_frame(self, caller: Identity, frame: Frame) -> None:
@@ -297,7 +303,9 @@ class Driver:
             self.raft.step(decode_message(caller.nid, caller.incarnation, me.nid, frame))
             self.wake()
         elif frame.type == FrameType.DIGESTS:
-            self._serving.digests(caller.nid, read_note(frame))
+            note = read_note(frame)
+            if not self.readiness.received(caller.nid, note, self._loop.time()):
+                self._serving.digests(caller.nid, note)
         elif frame.type == FrameType.FORWARD:
             self._forwarded(caller.nid, decode_forward(frame))
         elif frame.type == FrameType.FORWARD_REFUSED:

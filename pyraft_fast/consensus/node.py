@@ -319,6 +319,7 @@ class Node:
     def digests(self, nid: str, note: bytes) -> None:
         """A note of the serving side's guard for other members."""
         if self._driver is not None:
+            self._driver.readiness.sent(note)
             send_note(self.links, self._driver.raft.membership, nid, note)
 
     def _answer_later(self, request_id: int, work: Coroutine[Any, Any, None]) -> None:

@@ -30,6 +30,7 @@ def status_of(
         "leader": raft.leader,
         "leader_addr": driver.address_of(raft.leader),
         "commit": raft.log.commit,
+        "leader_applied": driver.readiness.applied.get(raft.leader, 0),
         "last": raft.log.last,
         "first": raft.log.first,
         "published": driver.publisher.published,
@@ -63,6 +64,8 @@ def _peers(driver: Driver, me: Identity, is_up: Callable[[str], bool]) -> list[d
             "up": is_up(member.nid),
             "contact_ms": -1 if heard is None else int((now - heard) * 1000),
         }
+        if member.nid in raft.ready:
+            peer["ready"] = raft.ready[member.nid] and is_up(member.nid)
         progress = raft.progress.get(member.nid)
         if progress is not None:
             peer["match"] = progress.match

@@ -184,7 +184,7 @@ def _hand_over(raft: State) -> None:
 
     It is not told what is committed: knowing this node to be removed, it would not listen.
     """
-    successor = transfer.best_successor(raft)
+    successor = transfer.best_successor(raft, can_catch_up=False)
     for peer in raft.progress.values():
         if peer is successor:
             transfer.send_timeout_now(raft, peer)

@@ -60,6 +60,7 @@ class State:
         "nid",
         "progress",
         "reads",
+        "ready",
         "rng",
         "role",
         "send_after_sync",
@@ -119,6 +120,7 @@ class State:
         self.tells_commit = False  # a tick has passed: peers are told what they were not yet
         self.transferee = ""
         self.transfer_elapsed = 0
+        self.ready: dict[str, bool] = {}  # whether peers can serve clients, if they have said so
         self.reads = Reads(rng.getrandbits(62))
         self.send_now: list[Message] = []
         self.send_after_sync: list[Message] = []

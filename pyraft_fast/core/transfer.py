@@ -53,10 +53,19 @@ def is_alive(raft: State, peer: Progress) -> bool:
     return raft.ticks - peer.heard_tick < raft.config.election_ticks_max
 
 
-def best_successor(raft: State) -> Progress | None:
-    """The voter with the longest log among those that answer."""
+def best_successor(raft: State, can_catch_up: bool = True) -> Progress | None:
+    """Choose among the voters that answer: a ready one first, then the longest log.
+
+    A voter that has not said whether it is ready ranks above one that has said no. If there is no
+    time to catch up, the longest log comes first, because a shorter one might lose the election.
+    """
     alive = [peer for peer in raft.voting_peers if is_alive(raft, peer)]
-    return max(alive, key=lambda peer: (peer.match, peer.nid), default=None)
+    if alive and not can_catch_up:
+        longest = max(peer.match for peer in alive)
+        alive = [peer for peer in alive if peer.match == longest]
+    ready = [peer for peer in alive if raft.ready.get(peer.nid, False)]
+    unknown = [peer for peer in alive if peer.nid not in raft.ready]
+    return max(ready or unknown or alive, key=lambda peer: (peer.match, peer.nid), default=None)
 
 
 def go(raft: State) -> None:

@@ -1,1 +1,1 @@
-"""`--http`: a status page, metrics and probes of one node, served beside its clients."""
+"""`--http`: a node's status page, metrics and probes."""

@@ -1,4 +1,4 @@
-"""The last minutes of a node, so that its page shows them at once: rates, and times of late."""
+"""Keeps the last five minutes of rates and latencies, so that the page can show them at once."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 SAMPLE_SECONDS: Final = 2.0
 SAMPLES_MAX: Final = 150  # five minutes
-LATELY: Final = 30  # samples that times of late are taken from
+LATELY: Final = 30  # samples in the last minute
 COMMANDS_SHOWN: Final = 8
 
 
@@ -22,7 +22,7 @@ class Sample(NamedTuple):
     bytes_in: int
     bytes_out: int
     calls: dict[str, int]
-    times: dict[str, dict[int, int]]  # counts by the end of their class, ns
+    times: dict[str, dict[int, int]]  # counts by the upper bound of their bucket, in ns
 
 
 class History:
@@ -32,7 +32,7 @@ class History:
         self._samples: deque[Sample] = deque(maxlen=SAMPLES_MAX)
 
     def take(self, facts: Mapping[str, Any]) -> None:
-        """Remember the totals of now."""
+        """Record the current totals."""
         syncs = {1000 << power: count for power, count in enumerate(facts["syncs"]) if count}
         self._samples.append(
             Sample(
@@ -48,7 +48,7 @@ class History:
         )  # fmt: skip
 
     def rates(self) -> dict[str, list[float]]:
-        """Per second, oldest first. Totals that were reset meanwhile give 0."""
+        """Return rates per second, oldest first. An interval with a reset counts as 0."""
         found: dict[str, list[float]] = {"commands": [], "writes": [], "bytes": []}
         for old, new in pairwise(self._samples):
             seconds = max(new.time - old.time, 0.001)
@@ -61,14 +61,14 @@ class History:
         return found
 
     def times_ms(self) -> dict[str, list[float] | None]:
-        """What half, and 99 %, did not pass in the last minute; None where there was none."""
+        """Return the last minute's median and 99th percentile, or None without samples."""
         if not self._samples:
             return {}
         old, new = self._lately()
         return {name: _shares_ms(old.times[name], new.times[name]) for name in new.times}
 
     def busiest(self) -> list[tuple[str, float]]:
-        """The commands that came most often in the last minute, with their rates."""
+        """Return the most frequent commands of the last minute, with their rates."""
         if not self._samples:
             return []
         old, new = self._lately()
@@ -85,7 +85,7 @@ class History:
 
 
 def _counts(ends: Sequence[tuple[int, int]]) -> dict[int, int]:
-    """What belongs to each class alone, of counts that include those before."""
+    """Convert cumulative counts to counts per bucket."""
     before = 0
     counts = {}
     for end, total in ends:

@@ -1,6 +1,6 @@
 """Every metric of a node: its name, its meaning and its source in `serving.process.observing`.
 
-`COLUMNS` of docs/monitoring.md, the dashboard and the alerts are held to this table by tests.
+Tests check docs/monitoring.md, the dashboard and the alerts against this table.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from pyraft_fast.version import VERSION
 
 GAUGE, COUNTER, HISTOGRAM = "gauge", "counter", "histogram"
 NS: Final = 1e9
-# The ends of histograms' classes: powers of two, since times are counted in such.
+# Upper bounds of the histogram buckets. They are powers of two, like those that nodes count in.
 ENDS_NS: Final = [1 << power for power in range(16, 34)]  # 0.07 ms to 8.6 s
 SYNC_POWERS: Final = range(6, 24)  # of microseconds: 0.06 ms to 8.4 s
 
@@ -35,7 +35,7 @@ class Measure(NamedTuple):
 
 
 def _fact(name: str, scale: float = 1) -> Callable[[Facts], Samples]:
-    """A single number, where the node has it."""
+    """Return a reader for one number, which the node may not have."""
 
     def read(facts: Facts) -> Samples:
         return [((), facts[name] * scale)] if name in facts else []
@@ -44,11 +44,20 @@ def _fact(name: str, scale: float = 1) -> Callable[[Facts], Samples]:
 
 
 def _members(name: str, scale: float = 1) -> Callable[[Facts], Samples]:
-    """A number of each other member, where this node knows it."""
+    """Return a reader for one number per other member, as far as this node knows it."""
 
     def read(facts: Facts) -> Samples:
         others = (one for one in facts.get("members", ()) if one["nid"] != facts["nid"])
         return [((one["nid"],), one[name] * scale) for one in others if one.get(name, -1) >= 0]
+
+    return read
+
+
+def _credentials(name: str, convert: Callable[[Any], float] = float) -> Callable[[Facts], Samples]:
+    """Return a reader for one number per certificate or secret."""
+
+    def read(facts: Facts) -> Samples:
+        return [((one["name"],), convert(one[name])) for one in facts["credentials"] if name in one]
 
     return read
 
@@ -70,31 +79,31 @@ def _called(facts: Facts) -> Iterator[tuple[str, Any]]:
 
 
 def _handler_seconds(facts: Facts) -> Samples:
-    """Of a sample of runs; see `serving.replica.timing`."""
+    """Estimated from a sample of runs; see `serving.replica.timing`."""
     for name, tally in sorted(facts["tallies"].items()):
         if tally.times.count:
             yield (name,), tally.times.sum_ns / NS
 
 
 def _times(name: str) -> Callable[[Facts], tuple[list[tuple[float, int]], float]]:
-    """The classes and the sum of a `serving.replica.timing.Times`."""
+    """Return a reader for the buckets and the sum of a `serving.replica.timing.Times`."""
 
     def read(facts: Facts) -> tuple[list[tuple[float, int]], float]:
         ends = facts[name].ends()
-        classes = [
+        buckets = [
             (most / NS, max((total for end, total in ends if end <= most), default=0))
             for most in ENDS_NS
         ]
-        return [*classes, (float("inf"), ends[-1][1] if ends else 0)], facts[name].sum_ns / NS
+        return [*buckets, (float("inf"), ends[-1][1] if ends else 0)], facts[name].sum_ns / NS
 
     return read
 
 
 def _syncs(facts: Facts) -> tuple[list[tuple[float, int]], float]:
     counts, wal = facts["syncs"], facts["wal"]
-    classes = [((1 << power) / 1e6, sum(counts[: power + 1])) for power in SYNC_POWERS]
+    buckets = [((1 << power) / 1e6, sum(counts[: power + 1])) for power in SYNC_POWERS]
     total = sum(counts)
-    return [*classes, (float("inf"), total)], wal.get("fsync_us_mean", 0) * total / 1e6
+    return [*buckets, (float("inf"), total)], wal.get("fsync_us_mean", 0) * total / 1e6
 
 
 MEASURES: Final = (
@@ -107,13 +116,21 @@ MEASURES: Final = (
         "How old these figures are. It grows while a handler keeps the node busy.", _fact("age"),
     ),
     Measure(
-        "pyraft_start_time_seconds", GAUGE, "When the node was started, since 1970.",
+        "pyraft_start_time_seconds", GAUGE, "When the node started, in Unix time.",
         lambda facts: [((), facts["time"] - facts["uptime_seconds"])],
     ),
     # The cluster
     Measure(
-        "pyraft_ready", GAUGE, "1 if the node can answer reads and writes, as /readyz says.",
+        "pyraft_ready", GAUGE, "1 if the node is ready, as /readyz reports.",
         lambda facts: [((), int(not facts["unready"]))],
+    ),
+    Measure(
+        "pyraft_replaying", GAUGE, "1 while the node loads a snapshot or catches up with the log.",
+        _fact("replaying"),
+    ),
+    Measure(
+        "pyraft_replay_remaining_entries", GAUGE, "Entries that it still has to apply to catch up.",
+        _fact("replay_remaining"),
     ),
     Measure(
         "pyraft_leader", GAUGE, "1 if this node leads.",
@@ -124,13 +141,13 @@ MEASURES: Final = (
         "1 if this node reaches a leader, which needs a majority of voters.",
         lambda facts: [((), int(facts["serving"]))],
     ),
-    Measure("pyraft_term", GAUGE, "The term; each election begins one.", _fact("term")),
+    Measure("pyraft_term", GAUGE, "The current Raft term.", _fact("term")),
     Measure(
         "pyraft_voters", GAUGE, "Members that vote.", lambda facts: [((), len(facts["voters"]))]
     ),
     Measure(
         "pyraft_voters_reached", GAUGE,
-        "On the leader: voters heard of in the last 5 seconds, itself included.",
+        "On the leader: voters heard from in the last 5 seconds, itself included.",
         _fact("voters_reached"),
     ),
     Measure(
@@ -139,15 +156,15 @@ MEASURES: Final = (
         ("member",),
     ),
     Measure(
-        "pyraft_member_silence_seconds", GAUGE, "Since a member was last heard of.",
+        "pyraft_member_silence_seconds", GAUGE, "Time since a member was last heard from.",
         _members("contact_ms", 0.001), ("member",),
     ),
     Measure(
-        "pyraft_commit_index", GAUGE, "The newest entry that a majority has, as known here.",
+        "pyraft_commit_index", GAUGE, "The last entry that this node knows to be committed.",
         _fact("commit_index"),
     ),
     Measure(
-        "pyraft_applied_index", GAUGE, "The newest entry that is in the data here.", _fact("index")
+        "pyraft_applied_index", GAUGE, "The last entry applied on this node.", _fact("index")
     ),
     Measure(
         "pyraft_clock_offset_seconds", GAUGE,
@@ -158,26 +175,26 @@ MEASURES: Final = (
         lambda facts: [((), len(facts["digests_differing"]))],
     ),
     # Clients and commands
-    Measure("pyraft_clients", GAUGE, "Connections of clients.", _fact("connected_clients")),
-    Measure("pyraft_clients_max", GAUGE, "How many there may be.", _fact("clients_max")),
+    Measure("pyraft_clients", GAUGE, "Connected clients.", _fact("connected_clients")),
+    Measure("pyraft_clients_max", GAUGE, "The limit on connected clients.", _fact("clients_max")),
     Measure(
-        "pyraft_clients_waiting", GAUGE, "Clients in a command that waits, such as BLPOP.",
+        "pyraft_clients_waiting", GAUGE, "Clients blocked in a command such as BLPOP.",
         _fact("waiting_clients"),
     ),
     Measure(
-        "pyraft_connections_total", COUNTER, "Connections that were made.",
+        "pyraft_connections_total", COUNTER, "Connections received.",
         _fact("connections_total"),
     ),
     Measure(
-        "pyraft_connections_rejected_total", COUNTER, "Connections that were too many.",
+        "pyraft_connections_rejected_total", COUNTER, "Connections refused at the limit.",
         _fact("connections_rejected"),
     ),
     Measure(
-        "pyraft_received_bytes_total", COUNTER, "Bytes that clients sent.", _fact("input_bytes")
+        "pyraft_received_bytes_total", COUNTER, "Bytes received from clients.", _fact("input_bytes")
     ),
-    Measure("pyraft_sent_bytes_total", COUNTER, "Bytes that clients got.", _fact("output_bytes")),
+    Measure("pyraft_sent_bytes_total", COUNTER, "Bytes sent to clients.", _fact("output_bytes")),
     Measure(
-        "pyraft_commands_total", COUNTER, "Commands that came to this node.", _calls, ("command",)
+        "pyraft_commands_total", COUNTER, "Commands sent to this node.", _calls, ("command",)
     ),
     Measure(
         "pyraft_errors_total", COUNTER, "Commands that were answered with an error.", _errors,
@@ -185,11 +202,11 @@ MEASURES: Final = (
     ),
     Measure(
         "pyraft_handler_seconds_total", COUNTER,
-        "Time in handlers, of a sample; writes of other nodes' clients count, too.",
+        "Time spent in handlers (sampled), including writes sent to other nodes.",
         _handler_seconds, ("command",),
     ),
     Measure(
-        "pyraft_reads_total", COUNTER, "Reads by how current they were asked to be.",
+        "pyraft_reads_total", COUNTER, "Reads, by consistency level.",
         lambda facts: [
             ((name.removeprefix("reads_"),), count)
             for name, count in facts.items() if name.startswith("reads_")
@@ -197,28 +214,44 @@ MEASURES: Final = (
         ("level",),
     ),
     Measure(
-        "pyraft_applied_writes_total", COUNTER, "Writes of all nodes' clients that ran here.",
+        "pyraft_applied_writes_total", COUNTER, "Writes applied here, from clients of all nodes.",
         _fact("written_total"),
     ),
     Measure(
         "pyraft_write_seconds", HISTOGRAM,
-        "From sending a batch of writes to its answer, of every 8th.", _times("commits"),
+        "Time from sending a batch of writes to its answer (every 8th batch).", _times("commits"),
     ),
     Measure(
         "pyraft_read_seconds", HISTOGRAM,
-        "Until linearizable reads that came together may run, of every 8th round.",
+        "Time that linearizable reads wait before they run (every 8th round).",
         _times("rounds"),
+    ),
+    # Certificates and the cluster secret
+    Measure(
+        "pyraft_certificate_expiry_time_seconds", GAUGE,
+        "When the certificate in use, or one of its issuers, expires, in Unix time.",
+        _credentials("expires"), ("credential",),
+    ),
+    Measure(
+        "pyraft_credential_changes_total", COUNTER,
+        "Times that a new certificate or cluster secret was loaded.", _credentials("changes"),
+        ("credential",),
+    ),
+    Measure(
+        "pyraft_credential_reload_failed", GAUGE,
+        "1 while its files are missing or refused, so that the old one stays in use.",
+        _credentials("problem", bool), ("credential",),
     ),
     # The machine
     Measure(
-        "pyraft_log_sync_seconds", HISTOGRAM, "Writing to the log's disk, synced.", _syncs
+        "pyraft_log_sync_seconds", HISTOGRAM, "Time to write and sync the log.", _syncs
     ),
     Measure(
         "pyraft_disk_bytes", GAUGE, "Size of the disk with the node's folder.", _fact("disk_bytes")
     ),
-    Measure("pyraft_disk_free_bytes", GAUGE, "What is free of it.", _fact("disk_free_bytes")),
+    Measure("pyraft_disk_free_bytes", GAUGE, "Free space on that disk.", _fact("disk_free_bytes")),
     Measure(
-        "pyraft_snapshot_index", GAUGE, "The entry that the newest snapshot reaches.",
+        "pyraft_snapshot_index", GAUGE, "The last entry in the newest snapshot.",
         _fact("snapshot_index"),
     ),
     Measure(
@@ -229,7 +262,7 @@ MEASURES: Final = (
         _fact("snapshot_failures"),
     ),
     Measure(
-        "pyraft_keys", GAUGE, "Keys of a database.",
+        "pyraft_keys", GAUGE, "Keys in a database.",
         lambda facts: [((number,), keys) for number, (keys, _) in facts["databases"].items()],
         ("database",),
     ),
@@ -244,19 +277,24 @@ MEASURES: Final = (
         ("process",),
     ),
     Measure(
-        "pyraft_memory_used_bytes", GAUGE, "What counts for `maxmemory`.", _fact("used_memory")
+        "pyraft_memory_used_bytes", GAUGE, "Memory counted for `maxmemory`.", _fact("used_memory")
     ),
-    Measure("pyraft_memory_limit_bytes", GAUGE, "`maxmemory`; 0: none.", _fact("maxmemory")),
+    Measure("pyraft_memory_limit_bytes", GAUGE, "`maxmemory`, or 0 for none.", _fact("maxmemory")),
     Measure(
-        "pyraft_evicted_keys_total", COUNTER, "Keys that went for want of memory.",
+        "pyraft_memory_evicts", GAUGE,
+        "1 if `maxmemory-policy` evicts keys, 0 for `noeviction`.",
+        _fact("evicts"),
+    ),
+    Measure(
+        "pyraft_evicted_keys_total", COUNTER, "Keys evicted to free memory.",
         _fact("evicted_keys"),
     ),
     Measure(
         "pyraft_consensus_restarts_total", COUNTER,
-        "How often the consensus process was started again.", _fact("consensus_restarts"),
+        "Restarts of the consensus process.", _fact("consensus_restarts"),
     ),
     Measure(
-        "pyraft_handlers_failed_total", COUNTER, "Exceptions in handlers of the program.",
+        "pyraft_handlers_failed_total", COUNTER, "Exceptions raised by the program's handlers.",
         _fact("handlers_failed"),
     ),
 )  # fmt: skip
@@ -266,10 +304,10 @@ def _metric(measure: Measure, facts: Facts) -> Metric:
     name, kind = measure.name, measure.kind
     metric = Metric(name.removesuffix("_total"), measure.help, kind)
     if kind == HISTOGRAM:
-        classes, total = measure.read(facts)
-        for end, count in classes:
+        buckets, total = measure.read(facts)
+        for end, count in buckets:
             metric.add_sample(f"{name}_bucket", {"le": "+Inf" if end > 1e9 else repr(end)}, count)
-        metric.add_sample(f"{name}_count", {}, classes[-1][1])
+        metric.add_sample(f"{name}_count", {}, buckets[-1][1])
         metric.add_sample(f"{name}_sum", {}, total)
         return metric
     for values, number in measure.read(facts):
@@ -278,22 +316,22 @@ def _metric(measure: Measure, facts: Facts) -> Metric:
 
 
 class _Once:
-    """The facts of one moment, as prometheus_client collects them."""
+    """A collector for prometheus_client over one set of facts."""
 
     def __init__(self, facts: Facts) -> None:
         self._facts = facts
 
     def collect(self) -> Iterator[Metric]:
-        """All metrics that this node has now."""
+        """Yield every metric that has samples."""
         for measure in MEASURES:
             metric = _metric(measure, self._facts)
             if metric.samples:
                 yield metric
-            time.sleep(0)  # the thread that serves clients need not wait for all of them
+            time.sleep(0)  # let the serving thread run
 
 
 def expose(facts: Facts, accept: str) -> tuple[bytes, str]:
-    """The metrics in the form that the `Accept` header asks for, and its content type."""
+    """Return the metrics in the format that the `Accept` header asks for, and its content type."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(_Once(facts))
     encode, content_type = choose_encoder(accept)

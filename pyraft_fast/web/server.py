@@ -1,11 +1,11 @@
-"""The HTTP side of a node, in a thread with a loop of its own.
+"""A node's HTTP server, which runs in its own thread with its own event loop.
 
-It asks the serving loop for its facts, which takes that a fraction of a millisecond, at most ten
-times a second however many ask here. Where that loop is busy for long, the last facts are shown
-with their age. Requests are bounded in size, number and time, and only GET does anything.
+It asks the serving loop for facts at most ten times a second, which costs that loop a fraction of a
+millisecond. While the loop is busy, the last facts are shown with their age. Requests are limited
+in size, number and time, and only GET is served.
 
-Where others can reach this address, the page and the metrics are for users who may call `INFO`.
-Probes are for everybody: they say one line.
+If other machines can reach the port, the page and the metrics need a user who may call `INFO`.
+Probes are open to everybody and answer with a single line.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ from pyraft_fast.web.history import SAMPLE_SECONDS, History
 from pyraft_fast.web.metrics import expose
 from pyraft_fast.web.view import status_of
 
-ANSWER_SECONDS: Final = 1.0  # that the serving loop gets
-FRESH_SECONDS: Final = 0.1  # facts that are no older are shown to others, too
-END_SECONDS: Final = 1.0  # for answers that are under way when the node ends
+ANSWER_SECONDS: Final = 1.0  # how long to wait for the serving loop
+FRESH_SECONDS: Final = 0.1  # requests share facts up to this age
+END_SECONDS: Final = 1.0  # for requests in progress when the node stops
 BUSY: Final = "the node is busy: a handler has run for more than a second"
 ANYBODY: Final = BasicAuth("default", "")
 HEADERS: Final = {
@@ -62,17 +62,21 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class Node(Protocol):
-    """What is shown."""
+    """What the server needs from its node."""
 
     @property
     def running(self) -> bool:
-        """Whether its serving loop lives."""
+        """Whether the serving loop is running."""
+
+    @property
+    def knows_users(self) -> bool:
+        """Whether the node has started far enough to check a password."""
 
     def observe(self) -> Future:
-        """The facts of `serving.process.observing`."""
+        """Return a future of the facts of `serving.process.observing`."""
 
     def may_look(self, name: str, password: str) -> bool:
-        """Whether this user may see them."""
+        """Whether this user may see the facts."""
 
 
 class Web:
@@ -87,7 +91,7 @@ class Web:
         self._connections: OrderedDict[RequestHandler, None] = OrderedDict()
         self._history = History()
         self._facts: dict[str, Any] = {}
-        self._taken = float("-inf")  # when these came
+        self._taken = float("-inf")  # when the facts arrived
         self._asking: asyncio.Task[None] | None = None
         self._next = 0.0  # when another request may be answered
         self._pages = {
@@ -96,22 +100,22 @@ class Web:
         }
 
     @property
-    def is_open(self) -> bool:
-        """Whether others can reach it and need no password."""
-        return not self._is_private and self._node.may_look(*ANYBODY[:2])
+    def is_public(self) -> bool:
+        """Whether other machines can reach it."""
+        return not self._is_private
 
     def start(self) -> None:
-        """Serve from now on."""
+        """Start serving."""
         self._thread.start()
 
     def stop(self) -> None:
-        """Close all connections and the port, whoever has the page open."""
+        """Close the port and all connections, including those of open pages."""
         with contextlib.suppress(RuntimeError):  # it has ended already
             self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join(2 * END_SECONDS)
 
     def forked(self) -> None:
-        """Of `forks.Forked`: the port is the parent's."""
+        """Close the port in a forked child; see `forks.Forked`."""
         self._listener.close()
 
     def _run(self) -> None:
@@ -140,7 +144,7 @@ class Web:
             self._listener.close()
 
     def _connect(self, make: Any) -> RequestHandler:
-        """A connection of its own for a client; the oldest makes room, and none stays for ever."""
+        """Create a connection with a limited lifetime. At the limit, the oldest is closed."""
         connection: RequestHandler = make()
         while len(self._connections) >= HTTP_CONNECTIONS_MAX:
             self._connections.popitem(last=False)[0].force_close()
@@ -169,7 +173,7 @@ class Web:
 
     @web.middleware
     async def _guarded(self, request: web.Request, handler: Handler) -> web.StreamResponse:
-        """Let requests in one after the other, and only those that are meant for this node."""
+        """Limit the rate of requests, check access, and add the security headers."""
         now = self._loop.time()
         self._next = max(self._next, now) + 1 / HTTP_REQUESTS_MAX
         if self._next > now + 10 / HTTP_REQUESTS_MAX:
@@ -186,18 +190,20 @@ class Web:
         return response
 
     def _check(self, request: web.Request) -> None:
-        """Refuse who may not see it, or whom another site sent here under a name of its own."""
+        """Refuse unauthorised users, and foreign host names on loopback (DNS rebinding)."""
         if self._is_private and not _is_own_name(request.host):
-            raise web.HTTPForbidden(reason="This address is for the machine itself")
+            raise web.HTTPForbidden(reason="Use localhost or an IP address for this port")
         if self._is_private or request.path in ("/livez", "/readyz", "/leader"):
             return
+        if not self._node.knows_users:
+            raise web.HTTPServiceUnavailable(reason="the node is starting")
         try:
             given = BasicAuth.decode(request.headers.get(hdrs.AUTHORIZATION, ""), "utf-8")
         except ValueError:
             given = ANYBODY
         if not self._node.may_look(given.login, given.password):
             raise web.HTTPUnauthorized(
-                reason="Name and password of a user who may call INFO are needed",
+                reason="Log in as a user who may call INFO",
                 headers={hdrs.WWW_AUTHENTICATE: 'Basic realm="pyraft-fast", charset="UTF-8"'},
             )
 
@@ -215,7 +221,7 @@ class Web:
         return _probe(await self._look(_why_not_leader))
 
     async def _look(self, why_not: Callable[[dict[str, Any]], str]) -> str:
-        """What is wrong, by facts of now."""
+        """Return why a probe fails, or an empty string if it passes."""
         facts = await self._known()
         if not facts:
             return "the node is starting"
@@ -240,7 +246,7 @@ class Web:
         return facts
 
     async def _known(self) -> dict[str, Any]:
-        """The facts of now, or the last ones and their age."""
+        """Return current facts, or the last known ones with their age."""
         if time.monotonic() - self._taken > FRESH_SECONDS:
             if self._asking is None or self._asking.done():
                 self._asking = self._loop.create_task(self._ask())
@@ -262,12 +268,12 @@ class Web:
 
 
 async def _answer(future: Future) -> Any:
-    """The value of a node's future, errors too."""
+    """Await a node's future. Errors are returned, not raised."""
     loop = asyncio.get_running_loop()
     done = asyncio.Event()
 
     def tell(_: Future) -> None:
-        with contextlib.suppress(RuntimeError):  # nobody listens any more
+        with contextlib.suppress(RuntimeError):  # the loop has closed
             loop.call_soon_threadsafe(done.set)
 
     future.add_done_callback(tell)
@@ -280,13 +286,13 @@ def _probe(why_not: str) -> web.Response:
 
 
 def _why_not_leader(facts: dict[str, Any]) -> str:
-    if facts["role"] == "leader" and facts["serving"]:
-        return ""
+    if facts["role"] == "leader":
+        return str(facts["unready"])
     return f"this node is {facts['role']}; the leader is {facts['leader_nid'] or 'unknown'}"
 
 
 def _is_own_name(host: str) -> bool:
-    """Whether a request names the machine as itself, or by number."""
+    """Whether a Host header is localhost or an IP address."""
     name = host.rpartition(":")[0] if host[-1:].isdigit() and ":" in host else host
     if name in ("", "localhost") or name.endswith(".localhost"):
         return True

@@ -1,16 +1,19 @@
-"""What the status page shows, as one JSON object: names and numbers, no keys and no values."""
+"""The data of the status page, as one JSON object. It never contains stored keys or values."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 from pyraft_fast.version import VERSION
 from pyraft_fast.web.history import History
 
+DAY_SECONDS: Final = 86_400
+EXPIRY_WARNING_DAYS: Final = 14
+
 
 def status_of(facts: Mapping[str, Any], history: History) -> dict[str, Any]:
-    """The page's data; `pyraft_fast/web/page/status.js` reads them."""
+    """Return the object that `page/status.js` displays."""
     return {
         "node": {
             "id": facts["nid"],
@@ -67,7 +70,7 @@ def _member(member: Mapping[str, Any], facts: Mapping[str, Any]) -> dict[str, An
 
 
 def _warnings(facts: Mapping[str, Any]) -> list[str]:
-    """What somebody should look at."""
+    """List the problems that need an operator's attention."""
     found = []
     size, free = facts.get("disk_bytes", 0), facts.get("disk_free_bytes", 0)
     if size and free < size / 10:
@@ -81,4 +84,13 @@ def _warnings(facts: Mapping[str, Any]) -> list[str]:
     reached = facts.get("voters_reached", 0)
     if reached and reached < len(facts["voters"]):
         found.append(f"Only {reached} of {len(facts['voters'])} voters can be reached.")
+    if 0 < 0.9 * facts["maxmemory"] < facts["used_memory"] and not facts["evicts"]:
+        found.append("Memory use is close to maxmemory, where writes are refused.")
+    for one in facts["credentials"]:
+        if one["problem"]:
+            found.append(f"The {one['name']} could not be reloaded; the log says why.")
+        days = (one.get("expires", float("inf")) - facts["time"]) / DAY_SECONDS
+        if days < EXPIRY_WARNING_DAYS:
+            when = f"expires in {days:.1f} days" if days > 0 else "has expired"
+            found.append(f"The {one['name']} {when}.")
     return found

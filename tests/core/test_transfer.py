@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyraft_fast.core.messages import MessageKind
+from pyraft_fast.core.transfer import best_successor
 from pyraft_fast.core.work import Role
 from pyraft_fast.errors import MembershipError, TryAgain
 from tests.core.cluster import Cluster
@@ -33,6 +34,21 @@ def test_3_10_without_a_name_the_most_caught_up_voter_is_chosen(nid: str | None)
     cluster.heal()
     leader.raft.transfer(nid)
     assert leader.raft.transferee == "2"
+
+
+@pytest.mark.parametrize(
+    ("ready", "chosen"),
+    [({"2": True}, "2"), ({"3": False}, "2"), ({"2": False, "3": False}, "3")],
+)
+def test_a_ready_voter_is_preferred_to_a_longer_log(ready: dict[str, bool], chosen: str) -> None:
+    cluster = Cluster(3)
+    leader = cluster.elect("1")
+    cluster.isolate("2")
+    cluster.propose(leader)
+    leader.raft.ready.update(ready)
+    leader.raft.transfer(None)
+    assert leader.raft.transferee == chosen
+    assert best_successor(leader.raft, can_catch_up=False) is leader.raft.progress["3"]
 
 
 def test_3_10_the_successor_is_brought_up_to_date_first() -> None:

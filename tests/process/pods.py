@@ -97,6 +97,7 @@ class Pods:
         self._publish()
         secrets = self._folder / "secrets"
         secrets.mkdir(exist_ok=True)
+        (secrets / "password").write_text("word\n")
         (secrets / "cluster-secret").write_text("0123456789abcdef" * 3 + "\n")
         with pod.output.open("ab") as out:
             pod.process = subprocess.Popen(
@@ -109,7 +110,7 @@ class Pods:
     def _args(self, name: str, secrets: str) -> list[str]:
         """What the container is started with."""
         (container,) = self._spec["template"]["spec"]["containers"]
-        values = {"POD_NAME": name, "NAMESPACE": "default", "PASSWORD": "word"}
+        values = {"POD_NAME": name, "NAMESPACE": "default"}
         assert {one["name"] for one in container["env"]} == values.keys()
         args = [re.sub(r"\$\((\w+)\)", lambda m: values[m[1]], arg) for arg in container["args"]]
         return [arg.replace("/secrets", secrets) for arg in args]

@@ -16,9 +16,17 @@ from pathlib import Path
 
 import pytest
 
+from pyraft_fast.serving.clients.door import GRACE_SECONDS
+from tests.certificates import Authority
 from tests.process.cluster import LOOPBACK, PATIENT, Cluster, Node, eventually, free_port
 
 SECONDS = 20.0
+AS_IF_PUBLIC = """
+from pyraft_fast import raft
+from pyraft_fast.web import server
+server.is_loopback = lambda host: False
+raft.make_default_node().run()
+"""
 
 
 def ask(
@@ -118,6 +126,7 @@ def test_a_cut_off_node_is_not_ready(tmp_path: Path) -> None:
         made.wait_ready()
         leader = made.leader()
         web = {node.nid: port for node, port in zip(made.nodes, ports, strict=True)}
+        eventually(lambda: ask(web[leader.nid], "/leader")[0] == 200)
         answers = {nid: ask(port, "/leader")[0] for nid, port in web.items()}
         assert answers == {nid: 200 if nid == leader.nid else 503 for nid in web}
         for node in made.nodes:
@@ -147,6 +156,53 @@ def test_others_need_the_password_but_probes_do_not(node: Node) -> None:
     for name, status in (("watcher", 200), ("shop", 401)):
         given = base64.b64encode(f"{name}:watcher".encode()).decode()
         assert ask(port, "/metrics", Authorization=f"Basic {given}")[0] == status
+
+
+def test_a_starting_node_shows_strangers_nothing(nodes: Callable[..., Node]) -> None:
+    """Neither after a restart, nor as a new member that cannot reach its cluster."""
+    port, other = free_port(), free_port()
+    node = nodes("1", program=("-c", AS_IF_PUBLIC)).start("--http", f":{port}")
+    eventually(lambda: ask(port, "/metrics")[0] == 200)
+    with node.client() as client:
+        client.execute_command("acl", "setuser", "default", "resetpass", ">sesame")
+    node.kill()
+    nodes("2", program=node.program).start("--http", f":{other}", "-e", node.addr)
+    eventually(lambda: "not joined" in ask(other, "/readyz")[1])
+    seen: set[int] = set()
+
+    def look(at: int) -> bool:
+        is_ready = ask(at, "/readyz")[0] == 200
+        seen.update(ask(at, path)[0] for path in ("/metrics", "/status.json"))
+        return is_ready
+
+    until = time.monotonic() + 2 * GRACE_SECONDS
+    eventually(lambda: look(other) or time.monotonic() > until)
+    node.start()
+    eventually(lambda: look(port) & look(other))
+    assert seen == {401, 503}
+
+
+def test_metrics_follow_certificates_and_the_secret(node: Node, tmp_path: Path) -> None:
+    authority, secret, port = Authority(tmp_path), tmp_path / "secret", free_port()
+    cert, key = authority.sign("node", days=(-1, 5))
+    secret.write_text("the first secret of all")
+    node.start(
+        "--http", f":{port}", "--cluster-secret-file", str(secret), "--tls-cluster",
+        "--tls-port", str(free_port()), "--tls-cert-file", cert, "--tls-key-file", key,
+        "--tls-ca-cert-file", str(authority.file),
+    )  # fmt: skip
+
+    def shows(text: str, path: str = "/metrics") -> None:
+        eventually(lambda: text in ask(port, path)[1], what=text)
+
+    for whom in ("nodes", "clients"):
+        shows(f'pyraft_certificate_expiry_time_seconds{{credential="certificate for {whom}"}}')
+        shows(f"certificate for {whom} expires in 5.0 days", "/status.json")
+    secret.unlink()
+    shows('pyraft_credential_reload_failed{credential="cluster secret"} 1.0')
+    secret.write_text("the second secret of all")
+    shows('pyraft_credential_changes_total{credential="cluster secret"} 1.0')
+    shows('pyraft_credential_reload_failed{credential="cluster secret"} 0.0')
 
 
 def test_a_port_in_use_is_named_with_its_flag(node: Node) -> None:

@@ -1,7 +1,9 @@
-"""The page that leads from a running Redis to a secure cluster: each command on it, as typed."""
+"""The pages for operators: their commands run as typed, in the environment that they name."""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import os
 import re
 import shutil
@@ -9,10 +11,17 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from string import Template
 
+import pytest
 import redis
 
-from tests.process.cluster import LOOPBACK, ROOT, WAIT_SECONDS, connect, eventually, free_port
+from pyraft_fast.address import Address
+from pyraft_fast.consensus.dialing import Unreachable, ask
+from pyraft_fast.consensus.door import Who, make_door
+from pyraft_fast.settings import Settings
+from tests.process.cluster import LOOPBACK, ROOT, WAIT_SECONDS, Node, connect, eventually, free_port
+from tests.test_deployment import unit
 
 DOCS = ROOT / "docs"
 BLOCKS = re.findall(r"```sh\n(.*?)```", (DOCS / "production.md").read_text(), re.DOTALL)
@@ -31,7 +40,7 @@ def test_each_command_on_the_page(tmp_path: Path) -> None:
     )
     (tmp_path / "here" / "certificates.sh").write_text(script)
     program = tmp_path / "bin" / "pyraft-fast"
-    program.write_text(f'#!/bin/sh\nexec {sys.executable} -m pyraft_fast "$@"\n')
+    program.write_text(f'#!/bin/sh\nPYTHONPATH={ROOT} exec {sys.executable} -m pyraft_fast "$@"\n')
     program.chmod(0o755)
     server = shutil.which("redis-server")
     assert server is not None, "redis-server is not installed"
@@ -57,12 +66,59 @@ def test_each_command_on_the_page(tmp_path: Path) -> None:
             try:
                 assert page.wait(4 * WAIT_SECONDS) == 0, said.read_text()
                 look_at(tmp_path / "here", ports["5020"])
+                run_the_cron_line(tmp_path / "here")
                 assert "pyraft_leader_known 1.0" in said.read_text()
             finally:
                 os.killpg(page.pid, signal.SIGTERM)  # the nodes, which the page leaves running
         finally:
             source.kill()
             source.wait()
+
+
+def run_the_cron_line(here: Path) -> None:
+    """As cron runs it: in the home folder, with a bare environment."""
+    (line,) = re.findall(r"^0 3 \* \* \* (.*)", (DOCS / "production.md").read_text(), re.MULTILINE)
+    assert "%" not in line, "cron ends the command there"
+    next(here.glob("*.backup")).unlink()
+    subprocess.run(
+        ["/bin/sh", "-c", line.replace("/path/to/this/folder", str(here))], cwd=here.parent,
+        env={"PATH": "/usr/bin:/bin", "HOME": str(here.parent)}, check=True, timeout=WAIT_SECONDS,
+    )  # fmt: skip
+    assert len(list(here.glob("*.backup"))) == 1
+
+
+@pytest.mark.long
+def test_a_new_secret_takes_effect_under_systemd_after_a_restart(node: Node) -> None:
+    """Runs the unit's command line as systemd does: on a copy of the secret, made at each start."""
+    (command,), (credential,) = unit()["ExecStart"], unit()["LoadCredential"]
+    folder = node.folder.parent
+    values = {"STATE_DIRECTORY": node.folder, "CREDENTIALS_DIRECTORY": folder}
+    flags = Template(command).substitute(values, FLAGS="").split()[1:]
+
+    def accepts(secret: str) -> bool:
+        settings = Settings("2", node.addr, cluster_secret=secret)
+        door = make_door(settings, lambda: Who(0, "2"), print)
+        with contextlib.suppress(Unreachable):
+            return bool(asyncio.run(ask(Address(LOOPBACK, node.port), "PROBE", {}, 20.0, door)))
+        return False
+
+    old, new = "the old secret of the cluster", "the new secret of the cluster"
+    for lines in ([old], [new, old], [new]):
+        (folder / credential.partition(":")[0]).write_text("\n".join(lines))
+        node.start(*flags)
+        eventually(node.answers, what=node.text)
+        assert [secret for secret in (new, old) if accepts(secret)] == lines
+        assert node.stop() == 0
+
+
+def test_the_first_steps_when_something_is_wrong(node: Node) -> None:
+    (text,) = re.findall(r"```sh\n(.*?)```", (DOCS / "troubleshooting.md").read_text(), re.DOTALL)
+    ports = {"5010": str(node.port), "8010": str(free_port())}
+    node.start("--http", f":{ports['8010']}")
+    eventually(lambda: node.info()["raft_ready"] == "1", what=node.text)
+    text = re.sub("5010|8010", lambda found: ports[found[0]], text)
+    said = subprocess.check_output(["sh", "-ec", text], text=True, timeout=WAIT_SECONDS)
+    assert "raft_role:leader" in said and said.endswith("OK\n") and "ERR" not in said
 
 
 def look_at(here: Path, port: int) -> None:

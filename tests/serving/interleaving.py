@@ -108,7 +108,7 @@ class Scene:
         return op
 
     def connect(self) -> None:
-        if self.service._ports is None or len(self.clients) > 4 or self.service.shard.is_stopping:
+        if self.service.ports is None or len(self.clients) > 4 or self.service.shard.is_stopping:
             return
         client = Client(self.address)
         self.clients.append(client)

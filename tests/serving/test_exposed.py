@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -48,15 +49,17 @@ def test_what_is_open_is_said_with_the_flag_that_helps(
 @pytest.mark.parametrize(
     ("given", "kept_out"),
     [
-        ({"protected": True}, ["192.168.2.7:4000", "[fe80::7]:4000"]),
+        ({"protected": True}, ["192.168.2.8:4000", "[fe80::7]:4000"]),
         ({"protected": True, "password": "x"}, []),
         ({}, []),
     ],
 )
 def test_protected_mode_keeps_other_machines_out(given: Any, kept_out: list[str]) -> None:
     settings = Settings("1", "192.168.2.7:5010", **given)
-    peers = ["192.168.2.7:4000", "[fe80::7]:4000", "127.0.0.1:4000", "[::1]:4000"]
-    refused = {peer: refuse_stranger(settings, settings.password is None, peer) for peer in peers}
+    peers = ["192.168.2.8:4000", "[fe80::7]:4000", "127.0.0.1:4000", "[::1]:4000"]
+    peers.append("192.168.2.7:4000")
+    lets_in = settings.password is None
+    refused = {peer: refuse_stranger(settings, lets_in, peer, settings.addr) for peer in peers}
     assert [peer for peer, error in refused.items() if error is not None] == kept_out
     for error in filter(None, refused.values()):
         assert error.wire().startswith("DENIED Redis is running in protected mode because ")
@@ -67,9 +70,11 @@ def test_who_is_kept_out_is_told_and_closed(
 ) -> None:
     with running(tmp_path) as node, node.client() as inside:
         assert inside.ask("CONFIG SET protected-mode yes") == "OK"
-        with node.client() as other:
-            assert other.ask("PING") == "PONG"
         monkeypatch.setattr(exposed, "is_loopback", lambda host: False)
+        with node.client() as other:
+            assert other.ask("PING") == "PONG", "it comes from the node's own address"
+        elsewhere = partial(socket.create_connection, source_address=("127.0.0.2", 0))
+        monkeypatch.setattr(socket, "create_connection", elsewhere)
         with node.client() as other:
             assert other.reply().startswith("-DENIED Redis is running in protected mode")
             assert other.ended()

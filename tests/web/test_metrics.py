@@ -50,7 +50,7 @@ def facts(**others: Any) -> dict[str, Any]:
         "wal": {"fsync_us_mean": 600}, "disk_bytes": 100, "disk_free_bytes": 40,
         "snapshot_index": 0, "snapshot_bytes": 0, "snapshot_failures": 0,
         "databases": {"0": (12, 1)}, "processes": {"serving": Usage(1.5, 4096)},
-        "consensus_restarts": 0, "handlers_failed": 0,
+        "consensus_restarts": 0, "handlers_failed": 0, "credentials": [],
         **others,
     }  # fmt: skip
 
@@ -118,6 +118,7 @@ def test_alerts_parse_and_use_what_is_exported() -> None:
     for rule in group["rules"]:
         assert rule["labels"]["severity"] in ("warning", "critical")
         assert rule["annotations"]["summary"]
+        assert f"`{rule['alert']}`" in (ROOT / "docs" / "troubleshooting.md").read_text()
         used = set(WORDS.findall(rule["expr"]))
         assert used and used <= series(), rule["alert"]
     promtool = shutil.which("promtool")
@@ -141,7 +142,7 @@ def test_the_dashboard_shows_what_is_exported() -> None:
 
 def table() -> list[str]:
     """The metrics as the docs list them."""
-    lines = ["| metric | labels | what it says |", "| --- | --- | --- |"]
+    lines = ["| metric | labels | meaning |", "| --- | --- | --- |"]
     for measure in MEASURES:
         labels = ", ".join(f"`{label}`" for label in measure.labels)
         lines.append(f"| `{measure.name}` | {labels} | {measure.help} |")

@@ -292,7 +292,7 @@ def test_raft_commands_reach_the_node(node: FakeNode) -> None:
 @pytest.mark.parametrize(
     "line",
     ["checkpoint /etc/passwd", "save x", "bgsave x", "shutdown x", "raft nosuch", "raft node",
-     "raft node add 4", "raft shutdown", "raft info x", "getlog x", "getdump 0 0", "getdump x",
+     "raft node add 4", "raft shutdown x", "raft info x", "getlog x", "getdump 0 0", "getdump x",
      "memory nosuch", "memory usage", "cluster nosuch", "cluster keyslot", "object nosuch k"],
 )  # fmt: skip
 def test_wrong_words_are_refused_without_effect(node: FakeNode, line: str) -> None:

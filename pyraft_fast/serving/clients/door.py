@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyraft_fast.errors import ClusterDown, Loading, RaftException
+from pyraft_fast.serving.replica.readiness import Readiness
 from pyraft_fast.serving.replica.shard import Shard
 from pyraft_fast.storage import names
 from pyraft_fast.storage.small import SMALL_BYTES_MAX, read_small, write_small
@@ -33,13 +34,14 @@ LOCAL: Final = HARMLESS | frozenset(
 class Door:
     """Decides what clients may run while the users may be out of date. Loop thread only."""
 
-    def __init__(self, shard: Shard) -> None:
+    def __init__(self, shard: Shard, readiness: Readiness) -> None:
+        self._readiness = readiness
         self._shard = shard
         self._users = shard.host.store.databases.users
         self._path = names.joined(shard.settings.folder, names.users_name(shard.host.nid))
         self._grace_until = float("inf")
         self._cluster = 0
-        self._has_copy = False
+        self.has_copy = False
         self._is_outdated = False  # the users have changed since the copy was saved
         self.close()
 
@@ -48,7 +50,7 @@ class Door:
         cluster, self._grace_until = self._shard.cluster, self._shard.loop.time() + GRACE_SECONDS
         match None if self._shard.is_current else read_small(self._path):
             case [saved, dict(rules)] if saved == cluster:
-                self._has_copy = True
+                self.has_copy = True
                 self._users.pin(rules)
             case [saved, None] if saved == cluster:
                 self._is_outdated = True
@@ -59,17 +61,17 @@ class Door:
             return False
         called = {str(words[0]).lower(), "|".join(map(str, words[:2])).lower()}
         if self._shard.role.serving:
-            return self._has_copy and bool(called & HARMLESS)
-        if not self._has_copy:  # it has yet to meet its cluster
+            return self.has_copy and bool(called & HARMLESS)
+        if not self.has_copy:  # it has yet to meet its cluster
             return bool(called & HARMLESS)
         return is_local_read or bool(called & LOCAL)
 
     def refusal(self) -> tuple[RaftException, float]:
         """The error for other commands, and how long they wait for the node to catch up."""
-        if not self._shard.role.serving:
+        if not (self._shard.role.serving or self._readiness.is_replaying):
             text = "no leader is known or reachable; the command was not executed"
             return ClusterDown(text), LEADER_WAIT_SECONDS
-        text = f"the node is reading its log, now at entry {self._shard.applier.index:,}"
+        text = self._readiness.progress()
         return Loading(f"{text}; try again soon, or ask another node"), CATCH_UP_WAIT_SECONDS
 
     def close(self) -> None:
@@ -81,7 +83,7 @@ class Door:
     def open(self) -> None:
         """The node has caught up: go by the users in the log from now on."""
         self._cluster = self._shard.applier.members.cluster or self._shard.cluster
-        self._has_copy = self._is_outdated = True
+        self.has_copy = self._is_outdated = True
         self._shard.gate.startup = None
         self._users.pin(None)
         self._users.are_current.set()

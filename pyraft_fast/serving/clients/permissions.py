@@ -18,7 +18,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NO_REPLY
 from pyraft_fast.serving.clients import subscribing
 from pyraft_fast.serving.clients.connection import Connection
-from pyraft_fast.serving.clients.connection_commands import describe
+from pyraft_fast.serving.clients.connection_commands import describe, local_address
 from pyraft_fast.serving.clients.door import Door
 from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.transactions import Transaction
@@ -63,7 +63,7 @@ class Permissions:
 
     def __init__(
         self, front: Front, door: Door, applier: Applier,
-        refuse_stranger: Callable[[bool, str], RaftException | None],
+        refuse_stranger: Callable[[bool, str, str], RaftException | None],
     ) -> None:  # fmt: skip
         self.users = users = front.host.store.databases.users
         self._front = front
@@ -123,7 +123,7 @@ class Permissions:
         connection.caller = Identity(self, connection)
         self.become(connection, self.users.known[DEFAULT])
         connection.caller.is_authenticated = self.users.lets_in
-        return self._refuse_stranger(self.users.lets_in, connection.peer)
+        return self._refuse_stranger(self.users.lets_in, connection.peer, local_address(connection))
 
     def review(self) -> None:
         """The users are current now: undo what was granted under rules that have changed."""

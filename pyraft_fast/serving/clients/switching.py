@@ -15,8 +15,7 @@ from typing import Any, Final
 from pyraft_fast.link.pipe import RoleFact
 from pyraft_fast.serving.replica.members import Member
 from pyraft_fast.worker.admin.cluster import node_id
-from pyraft_fast.worker.admin.info import split_addr
-from pyraft_fast.worker.admin.sentinel import is_down
+from pyraft_fast.worker.admin.info import is_down, split_addr
 from pyraft_fast.worker.notifications.channels import Channels
 
 SWITCH: Final = "+switch-master"  # the one that all clients know

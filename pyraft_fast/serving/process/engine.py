@@ -185,7 +185,7 @@ class Engine:
         service = self._service
         if service is None or not service.shard.started.done():
             return False
-        return service.shard.is_current or service.door.allows(["info"])
+        return service.shard.is_current or (service.door.has_copy and service.door.allows(["info"]))
 
     def reset_stats(self) -> None:
         """Zero the counters."""
@@ -237,8 +237,7 @@ class Engine:
         startup.clean_folder(settings.folder, settings.nid)
         settings.load = settings.load or restored(settings.folder, settings.nid)
         refuse_diverged(settings.folder, settings.nid)
-        check_files(settings)
-        for line in startup.doubts(settings):
+        for line in check_files(settings) + startup.doubts(settings):
             self._host.log_warn(line)
         bind, port = settings.bind_host, settings.port
         self._listeners = [startup.listen(bind, port, startup.CLIENT_BACKLOG, "for clients")]

@@ -38,17 +38,20 @@ def _lets_anyone_in(settings: Settings) -> bool:
     return settings.password is None and not is_certified
 
 
-def refuse_stranger(settings: Settings, lets_in: bool, peer: str) -> Denied | None:
-    """What a client at "host:port" is told that protected mode keeps out, in Redis' words.
+def refuse_stranger(settings: Settings, lets_in: bool, peer: str, local: str) -> Denied | None:
+    """Return Redis' error for a client that protected mode keeps out, or None.
 
-    `lets_in`: the user `default` needs no password, neither by the settings nor by `ACL SETUSER`.
+    `lets_in` means that the user `default` needs no password. `peer` and `local` are the two ends
+    of the connection. A node on 10.0.0.1 does not listen on loopback, so clients on its machine
+    connect from 10.0.0.1 to 10.0.0.1.
     """
-    if not (settings.protected and lets_in) or is_loopback(host_of(peer)):
+    host = host_of(peer)
+    if not (settings.protected and lets_in) or is_loopback(host) or host == host_of(local) != "":
         return None
     return Denied(
         "Redis is running in protected mode because protected mode is enabled and no password is "
-        "set for the default user. In this mode connections are only accepted from the loopback "
-        "interface. If you want to connect from external computers, start the node with "
+        "set for the default user. In this mode connections are only accepted from the node's own "
+        "machine. If you want to connect from external computers, start the node with "
         "--requirepass, or without --protected, or send 'CONFIG SET protected-mode no' from the "
         "machine that it runs on."
     )

@@ -35,7 +35,7 @@ def members_of(service: Service) -> list[dict[str, Any]]:
     for member in known_members(service):
         shown: dict[str, Any] = {"nid": member.nid, "addr": member.addr, "role": member.role}
         progress = peers.get(member.nid, {})
-        for name in PROGRESS:
+        for name in (*PROGRESS, "ready"):
             if name in progress:
                 shown[name] = progress[name]
         listed.append(shown)
@@ -113,7 +113,8 @@ def gather(host: Host, settings: Settings, service: Service | None) -> dict[str,
         output_bytes=stats.bytes_out,
         handlers_failed=sum(service.shard.rows.failures.values()),
         callbacks_failed=service.shard.callbacks.failures,
-        loading=service.front.gate.loading,
+        loading=service.front.gate.loading
+        or (service.readiness.is_replaying and not service.shard.is_current),
         last_save_seconds=service.shard.saving.seconds,
         **_snapshots(service),
         log_commands=service.shard.applier.commands,
@@ -141,6 +142,7 @@ def gather(host: Host, settings: Settings, service: Service | None) -> dict[str,
         **service.shard.guard.facts(),
         **service.shard.versions.facts(),
         clock_off_ms=service.shard.clocks.off_ms,
+        **service.readiness.facts(),
         **_statistics(service),
     )
     return found

@@ -1,4 +1,4 @@
-"""What monitoring shows of a node beyond INFO: its processes, its disk, and whether it is ready."""
+"""What monitoring shows of a node beyond INFO: its processes, disk and certificates."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.process import facts
 from pyraft_fast.serving.process.service import Service
-from pyraft_fast.settings import Settings
+from pyraft_fast.settings import NO_EVICTION, Settings
 
 TICKS: Final = os.sysconf("SC_CLK_TCK")
 PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
@@ -38,9 +38,11 @@ def usage_of(pid: int) -> Usage:
 def gather(host: Host, settings: Settings, service: Service) -> dict[str, Any]:
     """The facts of INFO, and these. Loop thread only."""
     found = facts.gather(host, settings, service)
-    writer = service.shard.saving.writer
+    service.readiness.report()  # the other nodes must know before a probe does
+    writer, ports = service.shard.saving.writer, service.ports
     found.update(
-        unready=why_not_ready(service),
+        credentials=service.status.get("credentials", []) + (ports.facts() if ports else []),
+        evicts=settings.eviction != NO_EVICTION,
         processes={
             "serving": usage_of(os.getpid()),
             "consensus": usage_of(found["consensus_pid"])
@@ -64,20 +66,6 @@ def gather(host: Host, settings: Settings, service: Service) -> dict[str, Any]:
         **_reached(found),
     )
     return found
-
-
-def why_not_ready(service: Service) -> str:
-    """Why this node cannot answer reads and writes now; "" if it can."""
-    refusal = service.front.gate.unavailable()
-    if refusal is not None:
-        return str(refusal)
-    if service.shard.role.role == "joining":
-        return "the node is yet to join its cluster"
-    if not service.shard.role.serving:
-        return "no leader is known or reachable"
-    if not service.shard.proposer.serving:
-        return "the node is yet to learn the time or the commands of the others"
-    return "more writes wait than may" if service.shard.proposer.full else ""
 
 
 def _disk(folder: str) -> dict[str, int]:

@@ -29,6 +29,7 @@ from pyraft_fast.serving.clients.watching import Watching
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.process.exposed import refuse_stranger
 from pyraft_fast.serving.process.stopping import Stopping, refusal
+from pyraft_fast.serving.replica.readiness import Readiness
 from pyraft_fast.serving.replica.roles import REMOVED
 from pyraft_fast.serving.replica.row import UNLIMITED, Row, fail
 from pyraft_fast.serving.replica.shard import Shard, Spawn
@@ -58,7 +59,8 @@ class Service:
         commands = connection_commands.COMMANDS
         shard = self.shard = Shard(host, settings, callbacks, loop, spawn, commands, self)
         front = self.front = Front(loop, shard.rows, shard.reader, shard.settle_soon)
-        self.door = Door(shard)
+        self.readiness = Readiness(shard)
+        self.door = Door(shard, self.readiness)
         self.waits = shard.rows.waits = Waits(loop, front)
         front.slow_log.choose(settings)
         front.limit_clients(settings.clients_max)
@@ -77,7 +79,7 @@ class Service:
         self.born = time.monotonic()
         self.stopped = Future(("stop",))
         self.all_stop = False  # with this node every other one of the cluster
-        self._ports: Ports | None = None
+        self.ports: Ports | None = None
         self._stop: Stopping | None = None
 
     def start(self, listener: socket.socket, secured: socket.socket | None = None) -> None:
@@ -110,12 +112,13 @@ class Service:
             self.front.resume()
         else:
             self.door.close()
+        self.readiness.changed()
 
     def open(self) -> None:
         """The data are loaded for the first time, so clients may connect."""
         self.door.begin()
         try:
-            self._ports = Ports(self.loop, self.front, self.settings, self._listener, self._secured)
+            self.ports = Ports(self.loop, self.front, self.settings, self._listener, self._secured)
         except OSError as error:
             self.shard.fail(f"the client port cannot be served: {error.strerror}", 1)
         except ConfigError as error:  # a file has changed since the node began to start
@@ -128,6 +131,7 @@ class Service:
         if (self.shard.role.role == REMOVED) != self._is_removed:
             self._removal_changed()
         self.switching.take_role(self.shard.role)
+        self.readiness.changed()
 
     def _removal_changed(self) -> None:
         """The node has left the cluster, or is back. Once it is out, nothing is worth waiting for.
@@ -208,13 +212,14 @@ class Service:
         self.shard.second_passed()
         self.front.second_passed(self.settings.idle_seconds_max)
         self.door.save()
-        if self._ports is not None:
-            self._ports.second_passed()
+        if self.ports is not None:
+            self.ports.second_passed()
         self.front.watching.second_passed()
         self.loop.call_later(STATUS_SECONDS, self.refresh_status)
 
     def _status_came(self, status: dict[str, Any]) -> None:
         self.status = status
+        self.readiness.second_passed(status)
         self.shard.clocks.take_status(status)
         self.switching.take_members(self.shard.applier.members.members)
         self.switching.take_status(status.get("peers", []))
@@ -224,5 +229,5 @@ class Service:
         if not self.shard.is_stopping:
             self.shard.is_stopping = True
             self.door.save()
-            self._stop = Stopping(self, self._ports)
+            self._stop = Stopping(self, self.ports)
             self._stop.begin(seconds)

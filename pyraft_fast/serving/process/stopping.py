@@ -65,6 +65,7 @@ class Stopping:
         service.shard.gate.closed = service.shard.gate.closed or refusal()
         service.front.calls.retry()
         service.front.resume()
+        service.readiness.report()
         self._finish()
 
     # Finish

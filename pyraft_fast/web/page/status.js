@@ -1,11 +1,11 @@
-// Fetches status.json every two seconds and shows it. All that comes from the node is set as text.
+// Fetches status.json every two seconds and shows it. Data from the node are never parsed as HTML.
 "use strict";
 
 const EVERY_MS = 2000;
 const GIVE_UP_MS = 5000;
 const SVG = "http://www.w3.org/2000/svg";
 const byId = (id) => document.getElementById(id);
-let heard = null; // when the node answered last
+let heard = null; // when the node last answered
 
 function make(tag, className, ...inside) {
   const made = document.createElement(tag);
@@ -94,7 +94,7 @@ function showWarnings(status) {
   const { node } = status;
   const said = [...status.warnings];
   if (node.unready) said.unshift(`Not ready: ${node.unready}.`);
-  if (node.age > 1) said.unshift(`A handler keeps this node busy; the figures are ${lasting(node.age)} old.`);
+  if (node.age > 1) said.unshift(`A handler is keeping this node busy; the figures are ${lasting(node.age)} old.`);
   fill("warnings", ...said.map((text) => make("li", "", text)));
   byId("warnings").hidden = !said.length;
 }
@@ -211,7 +211,7 @@ function sayLost(why) {
   byId("lost").textContent = `This node cannot be reached${since}. ${why}`.trim();
   byId("lost").hidden = false;
   document.body.classList.add("lost");
-  fill("state", make("span", "pill bad", "not reached"));
+  fill("state", make("span", "pill bad", "unreachable"));
 }
 
 async function refresh() {

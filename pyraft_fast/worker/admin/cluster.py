@@ -67,7 +67,10 @@ def _health(facts: Facts, member: dict[str, Any]) -> str:
     if is_down(facts, member):
         return "fail"
     is_me = member["nid"] == facts.get("nid")
-    is_loading = facts.get("loading") if is_me else member.get("state") == "snapshot"
+    if is_me:
+        is_loading = facts.get("loading")
+    else:
+        is_loading = member.get("state") == "snapshot" or not member.get("ready", True)
     return "loading" if is_loading else "online"
 
 

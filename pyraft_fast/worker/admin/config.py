@@ -9,8 +9,9 @@ from typing import Any, Final
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Map, Status
-from pyraft_fast.security.files import check_files
+from pyraft_fast.security.files import check_change
 from pyraft_fast.settings import SETTINGS, Setting, Settings
+from pyraft_fast.worker.admin import log_level
 from pyraft_fast.worker.admin.parameters import ALIASES, PARAMETERS, Parameter
 from pyraft_fast.worker.admin.shared_settings import SHARED
 from pyraft_fast.worker.records import Commands
@@ -103,7 +104,7 @@ def show_settings(settings: Settings) -> dict[str, str]:
     """All names that CONFIG knows, and their values as texts."""
     theirs = {name: parameter.value for name, parameter in PARAMETERS.items()} | settings.hints
     older = {older: theirs[name] for older, name in ALIASES.items()}
-    return {**theirs, **older, **settings.shown()}
+    return {**theirs, **older, **settings.shown(), log_level.NAME: log_level.show()}
 
 
 def change_settings(settings: Settings, wanted: Mapping[str, str]) -> None:
@@ -112,6 +113,8 @@ def change_settings(settings: Settings, wanted: Mapping[str, str]) -> None:
     for name, value in own.items():
         setattr(settings, name, value)
     settings.hints.update(hints)
+    if log_level.NAME in wanted:
+        log_level.logger.setLevel(log_level.read(wanted[log_level.NAME]))
     settings.on_change()
 
 
@@ -136,6 +139,8 @@ def _read_changes(
                 hints[today] = _read_theirs(PARAMETERS[today], text)
             elif name in OWN:
                 own[OWN[name]] = _read_own(settings, OWN[name], text)
+            elif name == log_level.NAME:
+                log_level.read(text)
             else:  # the port
                 raise _stuck(SETTINGS["addr"])
         except ConfigError as error:
@@ -153,7 +158,7 @@ def _check_files(settings: Settings, own: Mapping[str, Any]) -> None:
         try:
             if settings.tls_cluster and name != "tls_auth_clients":
                 raise ConfigError("nodes use it, too: change the file itself, which is read anew")
-            check_files(wanted)
+            check_change(wanted)
         except ConfigError as error:
             raise _refusal(SETTINGS[name].config, str(error)) from None
 

@@ -9,6 +9,7 @@
 - Memory, under INFO's own names: used_memory and its variants, mem_fragmentation_ratio and _bytes,
   maxmemory, maxmemory_policy, evicted_keys, expired_keys.
 - Modes: loading and password (bool), fsync and reads (str).
+- unready: why the node is not ready, or "". Other members have `ready` once they have reported.
 - Snapshots: last_save_seconds (epoch), last_save_duration_seconds, saving, last_save_ok, forks,
   last_fork_us, snapshot_index, log_commands (since the last snapshot).
 - Raft: role (leader, follower, candidate, learner, observer, joining or removed), state (one
@@ -355,6 +356,7 @@ def _last_heard(facts: Facts) -> list[tuple[str, int]]:
 
 def _raft(node: Any, facts: Facts) -> list[tuple[str, Any]]:
     lines = [(f"raft_{shown}", facts.get(name, "")) for shown, name in _RAFT_LINES.items()]
+    lines.append(("raft_ready", int(facts.get("unready") == "")))
     for name in (
         "voters", "learners", "observers", "links_unproven", "digests_differing",
         "commands_refused", "versions_needed",

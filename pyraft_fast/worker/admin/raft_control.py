@@ -22,6 +22,7 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
+from pyraft_fast.worker.admin.shutdown import shut_down_safely
 from pyraft_fast.worker.data.codes import freeze
 from pyraft_fast.worker.records import Commands
 from pyraft_fast.worker.words import (
@@ -50,6 +51,7 @@ HELP: Final = (
     "RAFT NODE REMOVE <nid>: remove a member",
     "RAFT SNAPSHOT: write a snapshot here",
     "RAFT TRANSFER [nid]: hand leadership over",
+    "RAFT SHUTDOWN: stop this node, if the other ready nodes form a majority",
     "RAFT SHUTDOWN ALL: stop every node",
 )
 
@@ -216,6 +218,8 @@ def do_raft(node: Any, words: Words) -> Any:
         return node.request_snapshot()
     if name == "TRANSFER" and size <= 3:
         return node.request_transfer(str(words[2]) if size == 3 else "")
+    if name == "SHUTDOWN" and size == 2:
+        return shut_down_safely(node)
     if name == "SHUTDOWN" and size == 3 and option(words[2]) == "ALL":
         return node.request_async("raft.shutdown")
     if name == "HELP" and size == 2:

@@ -17,13 +17,12 @@ from pyraft_fast.errors import CommandError, NoQuorum, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY, Map, Status
 from pyraft_fast.worker.admin.cluster import node_id
-from pyraft_fast.worker.admin.info import Facts, split_addr
+from pyraft_fast.worker.admin.info import DOWN_MS, Facts, is_down, split_addr
 from pyraft_fast.worker.records import Commands
 from pyraft_fast.worker.words import Words, arity_error, integer, option, subcommand_error
 
 COMMANDS: Final = Commands("server")
 
-DOWN_MS: Final = 5000  # of silence: nodes tell each other something every second
 HELP: Final = (
     "SENTINEL <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "CKQUORUM <master-name>",
@@ -51,13 +50,6 @@ HELP: Final = (
 )
 
 Member = dict[str, Any]
-
-
-def is_down(facts: Facts, member: Member) -> bool:
-    """Whether a member is silent, as far as this node can tell."""
-    if member["nid"] == facts.get("nid"):
-        return False
-    return not 0 <= int(member.get("contact_ms", 0)) <= DOWN_MS
 
 
 def _others(facts: Facts, nid: str) -> list[Member]:
@@ -147,6 +139,9 @@ def _replicas(node: Any, facts: Facts, words: Words) -> list[Map]:
     found = []
     for member in _others(facts, leader["nid"]):
         shown = _instance(facts, member, member["addr"], "slave")
+        is_own = member["nid"] == facts.get("nid")
+        if facts.get("unready") if is_own else not member.get("ready", True):
+            shown["flags"] = "s_down,slave,disconnected"  # so that clients read elsewhere
         shown |= {
             "info-refresh": "0",
             "role-reported": "slave",
