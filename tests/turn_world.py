@@ -169,7 +169,7 @@ class World:
     def __init__(self, password: str | None = None) -> None:
         self.groups = 0  # of reads, by now
         self.log: list[Any] = []
-        self.time = 0.0
+        self.time = 1.0
         self.due: list[Any] = []  # for the end of the turn
         self.behind = self.grows = False  # what was sent lies in the pipe; or can be added to
         self.holding = False  # answers

@@ -21,6 +21,7 @@ cdef class Caller:
     cdef public bint is_resuming
     cdef public bint reads_locally
     cdef public double deadline
+    cdef public double waits_since
 
 
 cdef class Gate:

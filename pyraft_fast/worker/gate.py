@@ -47,6 +47,7 @@ class Caller:
         self.is_resuming = False  # its command was admitted before, and has waited for a key
         self.reads_locally = False  # its read level needs no other node
         self.deadline = 0.0  # of its current wait; the caller resets it for each new request
+        self.waits_since = 0.0
 
     def malformed(self, command: Signature | None, words: Words) -> RaftException:
         """The error for an unknown command, or for the wrong number of words."""
@@ -141,12 +142,16 @@ class Gate:
         needs_cluster = command is None or command.write or (is_read and not caller.reads_locally)
         if not needs_cluster and startup.allows(words, is_read):
             return None
-        return self.closed or self._wait(caller, *startup.refusal())
+        verdict = self.closed or self._wait(caller, *startup.refusal())
+        # A transaction is refused as a whole, at EXEC. If we refused MULTI and caught up a moment
+        # later, the commands behind it would run one by one.
+        is_deferred = caller.is_queueing or (command is not None and command.name == "multi")
+        return None if is_deferred and verdict is not WAIT else verdict
 
     def _wait(self, caller: Caller, error: RaftException, seconds: float) -> Any:
         now = self.clock()
         if not caller.deadline:
-            caller.deadline = now + seconds
+            caller.waits_since, caller.deadline = now, now + seconds
         return WAIT if now < caller.deadline else error
 
     def _is_paused(self, command: Signature, words: Words) -> bool:

@@ -87,3 +87,13 @@ def test_a_crash_right_after_a_change_of_users_leaves_no_open_copy(tmp_path, mon
     withhold(log, CUT_OFF)
     with running(tmp_path, log) as node, node.client() as stranger:
         assert codes(stranger.ask(*FORBIDDEN)) == {"-CLUSTERDOWN"}
+
+
+def test_a_transaction_stays_whole_when_the_node_catches_up_in_its_middle(tmp_path):
+    log = FakeLog()
+    catch_up = withhold(log, FOLLOWER)
+    with running(tmp_path, log) as node, node.client() as client:
+        *_, refused, _, _ = client.ask("multi", "incr a", "exec", "multi", "incr a")
+        assert refused.startswith("-LOADING")
+        catch_up(node)
+        assert client.ask("incr b", "exec") == ["QUEUED", [1, 1]]

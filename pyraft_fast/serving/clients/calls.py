@@ -108,6 +108,7 @@ class Calls:
                 self.held.appendleft(call)
                 self._retry_later()
                 return
+            self.reader.backdate(self._program.waits_since)
 
     def _try(self, call: Call) -> bool:
         words = call.words

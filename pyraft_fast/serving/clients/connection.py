@@ -31,6 +31,7 @@ from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.parked import Parked
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.origin import Origin
+from pyraft_fast.serving.replica.propose import SWEEP_SECONDS
 from pyraft_fast.serving.replica.rounds import ReadGroup
 from pyraft_fast.serving.replica.row import NOWHERE, Row
 from pyraft_fast.worker.gate import WAIT, Caller
@@ -174,7 +175,7 @@ class Connection(Origin):
         self.flush()
 
     def _dispatch(self) -> None:
-        self.is_held = False
+        was_held, self.is_held = self.is_held, False
         while True:
             commands = self.held
             if commands:
@@ -184,6 +185,8 @@ class Connection(Origin):
                 if not commands:
                     return
             taken = self.run(commands)
+            if was_held and taken and self.front.loop.time() < self.caller.deadline + SWEEP_SECONDS:
+                self.front.reader.backdate(self.caller.waits_since)
             if self.closing:
                 return
             if taken < len(commands):

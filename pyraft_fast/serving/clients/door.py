@@ -23,11 +23,12 @@ LEADER_WAIT_SECONDS: Final = 1.6
 HARMLESS: Final = frozenset(
     {"auth", "command", "echo", "hello", "info", "ping", "quit", "reset", "role", "time"}
     | {"client|getname", "client|id", "client|setinfo", "client|setname", "raft|info"}
+    | {"client|consistency"}
 )
 # A node that reaches no leader cannot learn more, so it also runs what concerns itself alone.
 LOCAL: Final = HARMLESS | frozenset(
     {"cluster", "config", "getlog", "latency", "select", "sentinel", "shutdown", "slowlog"}
-    | {"client|consistency", "client|info", "client|list", "raft|log"}
+    | {"client|info", "client|list", "raft|log"}
 )
 
 

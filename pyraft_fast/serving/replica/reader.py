@@ -23,7 +23,7 @@ from pyraft_fast.serving.divergence.holding import Holder
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.origin import Origin
-from pyraft_fast.serving.replica.propose import Proposer
+from pyraft_fast.serving.replica.propose import ANSWER_SECONDS, Proposer
 from pyraft_fast.serving.replica.reads import ReadQueue
 from pyraft_fast.serving.replica.rounds import Barrier, ReadGroup, Rounds
 from pyraft_fast.serving.replica.row import Row
@@ -72,6 +72,13 @@ class Reader:
         refused = Future()
         refused.set(self.gate.closed)
         return refused
+
+    def backdate(self, since: float) -> None:
+        """Commands that were just queued have waited at the gate, which counts to their time."""
+        batch = self.proposer.open
+        batch.born = min(batch.born, since)
+        for rounds in (self.read_queue.linearizable, self.read_queue.lease):
+            rounds.open.deadline = min(rounds.open.deadline, since + ANSWER_SECONDS)
 
     def begin_load(self, now: float) -> None:
         """The data are incomplete from now on."""
