@@ -71,6 +71,7 @@ cdef int push_table(lua_State* lua, object value, int protocol) except -1:
             place += 1
             push(lua, item, protocol)
             lua_rawseti(lua, -2, place)
+            charge(bounds_of(lua), VALUE_STEPS)  # elements were also encoded and parsed
     elif protocol == PLAIN:
         push_items(lua, value.items(), protocol)
     else:

@@ -132,7 +132,7 @@ def test_an_entry_that_contradicts_itself_is_refused() -> None:
         Worker().handler["x"] = [one, "r", 3, 1]
     worker = Worker()
     worker.handler["x"] = [one, "ra", 3, 0]
-    with pytest.raises(TypeError, match="takes 3 to 2 words"):
+    with pytest.raises(TypeError, match="min 3 above max 2"):
         worker.handler["x"][3] = 2
 
 

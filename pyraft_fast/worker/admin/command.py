@@ -76,8 +76,7 @@ def describe(row: Row, catalogue: Catalogue) -> list[Any]:
         for one in found.values()
         if one.parent
     ]
-    is_bare = record is OURS.get(record.name) and record.most == 0
-    return entry(found[""], 1 if is_bare else row.arity, record.keys, subcommands)
+    return entry(found[""], row.arity, record.keys, subcommands)
 
 
 def _argument(word: str) -> dict[str, Any] | None:
