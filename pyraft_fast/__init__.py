@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from pyraft_fast import raft, resp
     from pyraft_fast.errors import RaftException
     from pyraft_fast.future import Future
-    from pyraft_fast.machines.machine import Machine, read, write
+    from pyraft_fast.machines.index import Index
+    from pyraft_fast.machines.machine import Machine, converts, read, write
     from pyraft_fast.machines.table import Table
     from pyraft_fast.node import RaftNode
     from pyraft_fast.node import RaftNode as Node
@@ -28,12 +29,14 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Future",
+    "Index",
     "Machine",
     "Node",
     "RaftException",
     "RaftNode",
     "Table",
     "__version__",
+    "converts",
     "make_default_node",
     "parse_default_args",
     "raft",
@@ -44,11 +47,13 @@ __all__ = [
 
 _HOMES = {
     "Future": "future",
+    "Index": "machines.index",
     "Machine": "machines.machine",
     "Node": "node",
     "RaftException": "errors",
     "RaftNode": "node",
     "Table": "machines.table",
+    "converts": "machines.machine",
     "make_default_node": "raft",
     "parse_default_args": "raft",
     "read": "machines.machine",

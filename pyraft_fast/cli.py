@@ -30,6 +30,8 @@ RUN_HELP = """\
   pyraft-fast restore FILE     let a node that has no data yet begin a new cluster with a backup
   pyraft-fast import redis://HOST:PORT --to ADDRESS
                                copy from Redis or Valkey, or from one of its files, into a cluster
+  pyraft-fast versions ADDRESS [--program my_node.py]
+                               show the versions of a cluster, and what a program would do to it
   pyraft-fast bench            measure nodes beside redis-server and other peers on this machine
   pyraft-fast recover          make a cluster of one of a survivor, when a majority is lost for
                                good (see pyraft-fast recover --help)
@@ -125,9 +127,16 @@ def import_data(argv: Sequence[str]) -> int:
     return run(argv, sys.stdout, sys.stderr)
 
 
+def versions(argv: Sequence[str]) -> int:
+    """Show the versions of a running cluster; see `versions`."""
+    from pyraft_fast.versions import run
+
+    return run(argv, sys.stdout, sys.stderr)
+
+
 COMMANDS = {
     "backup": backup, "bench": bench, "dump": dump_files, "import": import_data,
-    "recover": recover_node, "replay": replay, "restore": restore,
+    "recover": recover_node, "replay": replay, "restore": restore, "versions": versions,
 }  # fmt: skip
 
 

@@ -163,12 +163,13 @@ class RaftNode(Embedded):
     def __getitem__(self, machine: type[M]) -> type[M]:
         """The commands of a machine: `await node[Orders].add("a", "pen", 3)`."""
         self.machines.find(machine)
-        return Calls(machine, self.engine.submit)  # type: ignore[return-value]
+        ask = self.machines.pinning(self.engine.submit)
+        return Calls(machine, ask)  # type: ignore[return-value]
 
     @property
     def sync(self) -> Waiting:
         """The same for threads that wait: `node.sync[Orders].add("a", "pen", 3)`."""
-        return Waiting(self.machines.find, self.engine.submit)
+        return Waiting(self.machines.find, self.machines.pinning(self.engine.submit))
 
     def changes(
         self, machine: type[Machine], since: Position | str | None = None, *, lazy: bool = False

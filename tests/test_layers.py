@@ -43,7 +43,7 @@ LAW: dict[str, set[str]] = {
     "serving": GROUND
     | {"common", "future", "link", "security", "storage", "worker", "protocol", "_system"}
     | CODECS,
-    "machines": GROUND | {"future", "protocol", "worker", "_digest"},
+    "machines": GROUND | {"future", "protocol", "worker", "_digest", "_elements", "_entry"},
     "ready": {"errors", "machines"},  # as any program could write them
     "tasks": {"errors", "future", "machines"},
     "client": GROUND | {"future", "machines", "_resp"},
@@ -64,7 +64,8 @@ LAW: dict[str, set[str]] = {
     | {"machines", "node", "serving", "storage", "worker", "_digest", "_entry", "_resp"},
     "testing": GROUND  # for tests of programs: nothing imports it
     | {"future", "machines", "node", "replay", "serving", "storage", "worker", "_entry"},
-    "cli": GROUND | {"bench", "moving", "raft", "recover", "replay", "storage"},
+    "versions": {"client", "errors", "moving", "replay"},
+    "cli": GROUND | {"bench", "moving", "raft", "recover", "replay", "storage", "versions"},
     "run_raft": {"cli"},
     "__main__": {"cli"},
     "__init__": GROUND | {"future", "machines", "node", "raft", "resp", "protocol"},

@@ -7,32 +7,23 @@ JSON, as from any Redis client. Bytes come back as text, and only the declared t
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any
 
 import msgspec
-from msgspec import inspect as kinds
 
 from pyraft_fast.client.rules import Kind
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.machines.calls import Ask
-from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import Method, shape_of
 
 Send = Callable[[list[Any], Kind, Callable[[Any], Any]], Future]  # words, kind, reply decoder
-LISTS: Final = (
-    kinds.CollectionType, kinds.ListType, kinds.SetType, kinds.FrozenSetType, kinds.VarTupleType,
-)  # fmt: skip
-RECORDS: Final = (
-    kinds.DataclassType, kinds.StructType, kinds.TypedDictType, kinds.NamedTupleType,
-)  # fmt: skip
 
 
 def asking(machine: type[Machine], send: Send) -> Ask:
     """Adapt a client's `send` to the function that `machines.calls` expects."""
     methods = {method.name: method for method in shape_of(machine).methods.values()}
-    readers = {name: reader_of(method.answer) for name, method in methods.items()}
 
     def ask(words: list[Any]) -> Future:
         method = methods[words[0]]
@@ -43,8 +34,10 @@ def asking(machine: type[Machine], send: Send) -> Ask:
             refusal = Future(words)
             refusal.set(error)
             return refusal
-        kind = Kind(method.is_write, not method.is_write, method.waits, machine.__module__)
-        return send(sent, kind, readers[method.name])
+        kind = Kind(
+            method.is_write, not method.is_write, method.waits, machine.__module__, method.pinned
+        )
+        return send(sent, kind, method.answer.received)
 
     return ask
 
@@ -57,7 +50,7 @@ def check_arguments(method: Method, words: list[Any]) -> None:
     for at, word in enumerate(words[1:]):
         parameter = method.parameters[at] if at < len(method.parameters) else method.more
         if parameter is not None:
-            parameter.read(word)
+            parameter.read(word, is_typed=True)
 
 
 def written(method: Method, words: list[Any]) -> list[Any]:
@@ -84,42 +77,3 @@ def written(method: Method, words: list[Any]) -> list[Any]:
             word = msgspec.json.encode(word)
         sent.append(word)
     return sent
-
-
-def reader_of(form: Form) -> Callable[[Any], Any]:
-    """What makes bytes of the texts in an answer that stand for some."""
-    kind = kinds.type_info(form.kind)
-    return (lambda answer: _with_bytes(kind, answer)) if "BytesType" in repr(kind) else _as_is
-
-
-def _as_is(answer: Any) -> Any:
-    return answer
-
-
-def _with_bytes(kind: kinds.Type, value: Any) -> Any:
-    """The same value where nothing in it may be of that kind."""
-    if isinstance(kind, kinds.UnionType):
-        is_text = isinstance(value, str) and any(
-            isinstance(one, kinds.StrType) for one in kind.types
-        )
-        read = () if is_text else (_with_bytes(one, value) for one in kind.types)
-        return next((found for found in read if found is not value), value)
-    if isinstance(kind, kinds.BytesType) and isinstance(value, str):
-        return value.encode("utf-8", "surrogateescape")
-    if isinstance(value, list):
-        if isinstance(kind, LISTS):
-            return [_with_bytes(kind.item_type, part) for part in value]
-        if isinstance(kind, kinds.TupleType):
-            return [*map(_with_bytes, kind.item_types, value)]
-        if isinstance(kind, RECORDS):
-            return [*map(_with_bytes, (field.type for field in kind.fields), value)]
-    if isinstance(value, dict):
-        if isinstance(kind, kinds.DictType):
-            return {
-                _with_bytes(kind.key_type, name): _with_bytes(kind.value_type, part)
-                for name, part in value.items()
-            }
-        if isinstance(kind, RECORDS):
-            types = {field.encode_name: field.type for field in kind.fields}
-            return {name: _with_bytes(types[name], part) for name, part in value.items()}
-    return value

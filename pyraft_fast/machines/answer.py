@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Generator
 from typing import Any, Final, Generic, TypeVar
 
+import msgspec
+
+from pyraft_fast.errors import HandlerError
 from pyraft_fast.future import Future
-from pyraft_fast.machines.forms import Form
+from pyraft_fast.machines.forms import Form, explained
+
+logger = logging.getLogger(__name__)
 
 R_co = TypeVar("R_co", covariant=True)
 ANSWER_SECONDS: Final = 10.0  # a node answers well before, but for commands that wait
@@ -15,14 +21,19 @@ ANSWER_SECONDS: Final = 10.0  # a node answers well before, but for commands tha
 class Answer(Generic[R_co]):
     """The answer to a command, which comes later: await it, or wait with `get`.
 
-    Errors are raised. The command runs also if nobody looks at its answer.
+    Errors are raised. The command runs even if nobody waits for it; an error is then logged.
     """
 
-    __slots__ = ("_form", "future")
+    __slots__ = ("_form", "_is_awaited", "future")
 
     def __init__(self, future: Future, form: Form) -> None:
         self.future = future
         self._form = form
+        self._is_awaited = False
+
+    def __del__(self) -> None:
+        if not self._is_awaited:
+            self.future.add_done_callback(_report)
 
     def done(self) -> bool:
         """Whether it is there."""
@@ -30,6 +41,7 @@ class Answer(Generic[R_co]):
 
     def get(self, timeout: float | None = ANSWER_SECONDS) -> R_co:
         """Wait for it, at most so many seconds (None: for ever). Raises NoAnswer after that."""
+        self._is_awaited = True
         try:
             answer = self.future.get(timeout)
         except Exception:
@@ -37,19 +49,43 @@ class Answer(Generic[R_co]):
         except BaseException:  # Ctrl-C
             self.cancel()
             raise
-        return self._form.take(answer)  # type: ignore[no-any-return]
+        return self._take(answer)
 
     def cancel(self) -> None:
         """Wait no more: a command that has nothing for its caller yet gives up its place.
 
         One that runs already goes on. Cancelling a coroutine that awaits the answer does the same.
         """
+        self._is_awaited = True
         self.future.abandon()
 
     def __await__(self) -> Generator[Any, None, R_co]:
+        self._is_awaited = True
         try:
             answer = yield from self.future.__await__()
         except BaseException:
             self.cancel()
             raise
-        return self._form.take(answer)  # type: ignore[no-any-return]
+        return self._take(answer)
+
+    def _take(self, answer: Any) -> R_co:
+        try:
+            return self._form.take(answer)  # type: ignore[no-any-return]
+        except msgspec.ValidationError as error:
+            raise WrongAnswer(
+                f"{_name(self.future)} ran, but it returned {answer!r:.100} and is declared to "
+                f"return {self._form.title} ({explained(error)}); correct its annotation"
+            ) from None
+
+
+class WrongAnswer(HandlerError, msgspec.ValidationError):
+    """A command returned something that its annotation does not allow."""
+
+
+def _name(future: Future) -> str:
+    return str(future.cmd[0]).partition("@")[0] if future.cmd else "a command"
+
+
+def _report(future: Future) -> None:
+    if isinstance(future.value, BaseException):
+        logger.error("%s failed, and nobody awaited its answer: %s", _name(future), future.value)

@@ -28,6 +28,9 @@ class Calls:
         self._kind = kind
         self._ask = ask
 
+    def __dir__(self) -> list[str]:
+        return [*shape_of(self._kind).methods]
+
     def __getattr__(self, name: str) -> Callable[..., Answer[Any]]:
         method = shape_of(self._kind).methods.get(name)
         if method is None:
@@ -72,6 +75,9 @@ class Waiting:
 class _WaitingCalls:
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
+
+    def __dir__(self) -> list[str]:
+        return dir(self._calls)
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         call = getattr(self._calls, name)

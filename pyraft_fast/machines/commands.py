@@ -11,19 +11,25 @@ from collections.abc import Callable, Iterator
 from functools import lru_cache, partial
 from typing import Any, Final, Protocol, TypeVar
 
-from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.errors import CommandError, ConfigError, TryAgain
+from pyraft_fast.future import Future
+from pyraft_fast.machines.calls import Ask
 from pyraft_fast.machines.feed import Feed
 from pyraft_fast.machines.guard import guarding
 from pyraft_fast.machines.machine import Machine, NothingYet
 from pyraft_fast.machines.purity import check_pure
 from pyraft_fast.machines.running import Run
-from pyraft_fast.machines.shape import VERSION, Method, Shape, shape_of
+from pyraft_fast.machines.shape import Method, Shape, shape_of
 from pyraft_fast.machines.state import StoredDict, StoredFields, Work
+from pyraft_fast.machines.versions.lineage import Lineage, Release, classes_of
+from pyraft_fast.machines.versions.registry import Registry
+from pyraft_fast.worker.data.agreement import MACHINES_LEVEL
 from pyraft_fast.worker.data.databases import LEVEL
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.marks import Stated, mark
+from pyraft_fast.worker.upgrading import NoPins
 from pyraft_fast.worker.waiting import Wait
-from pyraft_fast.worker.words import Handler, Words
+from pyraft_fast.worker.words import Handler, Words, arity_error
 
 M = TypeVar("M", bound=Machine)
 LOOKS_MAX: Final = 16  # items that a caller waits for; of one with more, any change of its machines
@@ -58,6 +64,7 @@ class Machines:
         self._work = Work(node.store)
         self.feed = Feed(self._work)
         node.store.changes.on_replaced = self.feed.replaced
+        self.versions = Registry(self._work)
         self._known: dict[type[Machine], Machine] = {}
         self.checks = is_checked  # look at every read, not at one of 16
         self._is_guarded = is_checked  # watch what writes do
@@ -85,33 +92,26 @@ class Machines:
             self._add(kind)
 
     def _add(self, kind: type[Machine]) -> None:
-        shape = shape_of(kind)
+        shapes = [shape_of(one) for one in classes_of(kind).values()]
         _check_writes(kind)  # type: ignore[arg-type]  # mypy takes a class for no key
-        machine = self._known[kind] = self._make(shape)
-        older = {one.machine_version or 1: one for one in kind.machine_earlier}
-        old = {number: (shape_of(one), self._make(shape_of(one))) for number, one in older.items()}
-        table = self._node.worker.handler
-        tables = [part for part in vars(machine).values() if isinstance(part, StoredDict)]
-        for name, method in shape.methods.items():
-            handler = self._handler(shape, machine, method)
-            earlier = {
-                number: self._handler(one, other, one.methods[name])
-                for number, (one, other) in old.items()
-                if name in one.methods
-            }
-            if kind.machine_version and method.is_write:
-                mark(handler, stated=Stated(kind.machine_version, earlier))
-            flags = "we" if method.is_write else "r"
-            table[method.name] = [handler, flags, method.least, method.most]
+        lineage = Lineage(self._work, [self._make(shape) for shape in shapes])
+        self._known[kind] = lineage.newest.machine
+        self.versions.add(lineage)
+        releases = lineage.releases.values()
+        tables = [*lineage.newest.tables.values()]
+        for name in dict.fromkeys(name for release in releases for name in release.methods):
+            methods = {one.version: one.methods[name] for one in releases if name in one.methods}
+            self._node.worker.handler[name] = self._entry(lineage, name, methods)
             if len(tables) == 1:
-                self._node.store.databases.first_keys[method.name] = tables[0].data
+                for spelling in (name, methods[max(methods)].pinned):
+                    self._node.store.databases.first_keys[spelling] = tables[0].data
 
     def _make(self, shape: Shape) -> Machine:
         """A machine of this node."""
         kind, work = shape.kind, self._work
         machine = kind()
         title, key = kind.machine_name, changed_key(kind)
-        fields = StoredFields(title, work, shape.fields, shape.defaults)
+        fields = StoredFields(title, work, shape.fields, shape.defaults, shape.inexact_defaults)
         tables = {
             name: StoredDict(f"{title}.{name}", work, *forms)
             for name, forms in shape.tables.items()
@@ -119,8 +119,10 @@ class Machines:
         for part in (fields, *tables.values()):
             part.key = key
             self._node.store.changes.on_expired[part.title] = part.expired
+        for name, index in shape.indexes.items():
+            vars(machine)[name] = index.over(tables[index.table])
         vars(machine).update(
-            tables, _work=work, _fields=fields, _others=self.find,
+            tables, _work=work, _fields=fields, _others=partial(self._other, title),
             _random=lambda: self._node.random,
         )  # fmt: skip
         return machine
@@ -135,53 +137,150 @@ class Machines:
             )
         return machine  # type: ignore[return-value]
 
-    def reading(self, kind: type[M], look: Callable[[M], Any]) -> Callable[[], Any]:
-        """What runs `look` on a machine as if it were one of its reads."""
-        machine = self.find(kind)
+    def _other(self, caller: str, kind: type[Machine]) -> Machine:
+        """`Machine.other`: the class that is in charge of the other machine's state."""
+        work, lineages = self._work, self.versions.lineages
+        lineage = lineages.get(kind.machine_name)
+        if lineage is None or not work.is_exact:
+            return self.find(kind)
+        wanted, active = kind.machine_version or 1, lineage.active
+        # While the other machine is rolled out, an unchanged caller names its new class on some
+        # nodes and its old class on others. All of them must run the old one.
+        least = min(wanted, lineages[caller].entry.needs.get(lineage.name, 1))
+        if not least <= active <= wanted or active not in lineage.releases:
+            raise TryAgain(
+                f"'{work.command}' was not executed: it calls version {wanted} of {lineage.name}, "
+                f"which has version {active}"
+            )
+        if work.is_write:
+            lineage.check_writable(work.command)
+            lineage.stamp(lineage.releases[active])
+        elif lineage.conflict:
+            raise TryAgain(f"'{work.command}' was not executed: {lineage.conflict}")
+        return lineage.releases[active].machine
+
+    def pinning(self, submit: Ask) -> Ask:
+        """Wrap `submit`, so that this program's calls get their own meaning or are refused."""
+
+        def ask(words: list[Any]) -> Future:
+            lineage = self.versions.lineages[words[0].partition(".")[0]]
+            method, store = lineage.newest.methods[words[0]], self._node.store
+            pinned = [method.pinned, *words[1:]]
+            if store.level >= MACHINES_LEVEL or not method.is_write:
+                return submit(pinned)
+            # The cluster cannot pass this node's version, so it is enough that it has reached it.
+            if getattr(store.agreement.commands.get(method.name), "version", 1) >= method.since:
+                return submit(words)
+            return _Fallback(submit, pinned, words)
+
+        return ask
+
+    def reading(
+        self, kind: type[M], look: Callable[[M], Any],
+        patience: tuple[float | None, Any] | None = None,
+    ) -> Callable[[], Any]:  # fmt: skip
+        """A function that runs `look` on a machine like one of its reads.
+
+        It raises TryAgain until all items have this class's version. With `patience`, the arguments
+        of `Machine.wait`, it waits for that version instead, and items are converted on the fly.
+        """
+        machine, lineage = self.find(kind), self.versions.lineages[kind.machine_name]
+        release = lineage.newest
+
+        def admit(name: str) -> bool:
+            if patience is not None and lineage.active < release.version:
+                machine.wait(*patience)
+            is_converting = patience is None and bool(lineage.entry.converting)
+            has_conflict = lineage.conflict and lineage.version >= release.version
+            if lineage.active != release.version or has_conflict or is_converting:
+                raise TryAgain(lineage.conflict or f"{lineage.name} is not migrated yet")
+            return lineage.stamp(release)
+
         run = Run(
-            self._work, machine, look.__name__, look, [], [], None, lambda value: value,
-            lambda words, nothing: _waiting(run, False, words, nothing), True, _migration(machine),
+            self._work, machine, look.__name__, look, [], [], None, lambda value, _: value,
+            lambda words, nothing: _waiting(lineage, run, False, words, nothing), True, admit,
         )  # fmt: skip
         return lambda: run.read([look.__name__], False)
 
-    def _handler(self, shape: Shape, machine: Machine, method: Method) -> Handler:
-        """What the handler table gets for a command."""
+    def _run(self, lineage: Lineage, release: Release, method: Method) -> Run:
         function = method.function
         if self._is_guarded and method.is_write:
             function = _guarded(function, method.name)
         run = Run(
-            self._work, machine, method.name, function,
+            self._work, release.machine, method.name, function,
             [one.form.kind if one.form.is_simple else None for one in method.parameters],
             [one.read for one in method.parameters],
             None if method.more is None else method.more.read, method.answer.answer,
-            lambda words, nothing: _waiting(run, method.is_write, words, nothing), method.waits,
-            _migration(machine),
+            lambda words, nothing: _waiting(lineage, run, method.is_write, words, nothing),
+            method.waits, partial(lineage.admit, release, method),
         )  # fmt: skip
+        return run
 
-        def write(node: Any, words: Words) -> Any:
-            self._work.is_early = self._node.store.level < LEVEL
-            return run.write(node, words)
+    def _entry(self, lineage: Lineage, name: str, methods: dict[int, Method]) -> list[Any]:
+        """The handler table's entry for a command, which `methods` has by version.
 
-        def look(node: Any, words: Words) -> Any:
-            return run.look(words)
+        The agreement chooses the version of a write. A read runs in the version of the state.
+        """
+        runs = {at: self._run(lineage, lineage.releases[at], one) for at, one in methods.items()}
+        leasts = {at: method.least for at, method in methods.items()}
+        is_write = any(method.is_write for method in methods.values())
 
-        def read(node: Any, words: Words) -> Any:
-            return run.read(words, self.checks)
+        def current(words: Words) -> Run:
+            active = lineage.active
+            if lineage.conflict or active not in runs:
+                error = lineage.refusal(name)
+                if error is not None:
+                    raise error
+            if len(words) <= leasts[active] and "@" not in words[0]:
+                raise arity_error(name)
+            return runs[active]
 
-        handler = write if method.is_write else read
-        handler.__doc__ = method.help
-        handler.__module__ = shape.kind.__module__  # a handler of the program
-        mark(
-            handler, code=lambda: shape.code(method), level=LEVEL, may_wait=method.waits,
-            machine=shape.kind.machine_name,
-        )  # fmt: skip
-        if method.is_write:
-            mark(handler, idle=look, grows=method.grows, applied=run.write)
-        return handler
+        def handler_of(version: int) -> Handler:
+            method, run, release = methods[version], runs[version], lineage.releases[version]
+
+            def write(node: Any, words: Words) -> Any:
+                self._work.is_early = self._node.store.level < LEVEL
+                return run.write(node, words)
+
+            def look(node: Any, words: Words) -> Any:
+                return current(words).look(words)
+
+            def read(node: Any, words: Words) -> Any:
+                return current(words).read(words, self.checks)
+
+            handler = write if method.is_write else read
+            handler.__doc__ = method.help
+            handler.__module__ = release.shape.kind.__module__  # a handler of the program
+            mark(
+                handler, code=lambda: release.shape.code(method), level=max(LEVEL, release.level),
+                may_wait=any(one.waits for one in methods.values()), machine=lineage.name,
+            )  # fmt: skip
+            if method.is_write:
+                mark(handler, idle=look, grows=method.grows, applied=run.write)
+            return handler
+
+        earlier = {version: handler_of(version) for version in methods}
+        version, newest = earlier.popitem()
+        if is_write and lineage.newest.machine.machine_version:
+            mark(newest, stated=Stated(version, earlier))
+        is_open = any(method.more is not None for method in methods.values())
+        most = 0 if is_open else max(method.most for method in methods.values())
+        return [newest, "we" if is_write else "r", min(leasts.values()), most]
 
 
-def _migration(machine: Machine) -> Callable[[], bool] | None:
-    return partial(_migrate, machine) if machine.machine_version else None
+class _Fallback(Future):
+    """A pinned call that is sent again without its pin if the cluster does not take pins yet."""
+
+    def __init__(self, submit: Ask, pinned: list[Any], plain: list[Any]) -> None:
+        super().__init__(plain)
+        self._submit = submit
+        self._source = submit(pinned)
+        self.giver = self._source.giver
+        self._source.add_done_callback(self._answered)
+
+    def _answered(self, done: Future) -> None:
+        source = self._submit([*self.cmd]) if isinstance(done.value, NoPins) else done
+        self.follow(source, lambda value: value)
 
 
 @lru_cache(maxsize=256)
@@ -189,6 +288,8 @@ def _check_writes(kind: type[Machine]) -> None:
     """Raise ConfigError with all that writes of a machine do and that differs between nodes."""
     writes = {one.name: one.function for one in shape_of(kind).methods.values() if one.is_write}
     writes[f"{kind.machine_name}.migrate"] = kind.migrate
+    for step in shape_of(kind).steps.values():
+        writes[f"{kind.machine_name}.{step.function.__name__}"] = step.function
     found = []
     for name, function in writes.items():
         try:
@@ -209,22 +310,7 @@ def _guarded(function: Callable[..., Any], command: str) -> Callable[..., Any]:
     return run
 
 
-def _migrate(machine: Machine) -> bool:
-    """Make the state that of the machine's version, if it is of an earlier one."""
-    fields, now = machine._fields, machine.machine_version
-    before = fields.before(VERSION)
-    if before is None:  # of a machine that stated none, or there is no state yet
-        parts = [part for part in vars(machine).values() if isinstance(part, StoredDict)]
-        before = 1 if any(part.store.data for part in (fields, *parts)) else now
-    elif before == now:
-        return False
-    if before < now:
-        machine.migrate(before)
-    fields.assign(VERSION, now)
-    return True
-
-
-def _waiting(run: Run, is_write: bool, words: Words, nothing: NothingYet) -> Wait:
+def _waiting(lineage: Lineage, run: Run, is_write: bool, words: Words, nothing: NothingYet) -> Wait:
     """Let the caller wait until something changes that the command has looked at.
 
     Of writes that wait in one line, or are the same, the first is next. Whether there is something
@@ -237,9 +323,11 @@ def _waiting(run: Run, is_write: bool, words: Words, nothing: NothingYet) -> Wai
     keys = set(work.looks)
     if len(keys) > LOOKS_MAX:
         keys = {part.key for part in work.parts}
+    if lineage.active < lineage.newest.version:
+        keys.add(lineage.version_key)
     share = str(words) if nothing.line is None else (run.name, nothing.line)
     return Wait(
-        keys, nothing.seconds, run.answer(nothing.otherwise), takes=is_write,
+        keys, nothing.seconds, run.answer(nothing.otherwise, work.is_exact), takes=is_write,
         room=lambda key, value: int(_finds(run, is_write, words)), share=share,
     )  # fmt: skip
 

@@ -258,4 +258,4 @@ def until(
         found = condition(machine) or machine.wait(seconds, LATE)
         return found.copy() if isinstance(found, StoredDict) else found
 
-    return Condition(read("until", machines.reading(kind, until)), seconds)
+    return Condition(read("until", machines.reading(kind, until, (seconds, LATE))), seconds)

@@ -5,21 +5,32 @@ from pyraft_fast._digest cimport storable
 
 cdef class Form:
     cdef public object kind
+    cdef public object codec
+    cdef public Form inexact
     cdef public str title
     cdef public list classes
     cdef public bint is_simple
     cdef public bint is_fixed
     cdef public bint is_parted
+    cdef public bint has_spellings
+    cdef public bint needs_codec
+    cdef bint _lifts
+    cdef bint _lowers
+    cdef bint _lowers_answers
+    cdef bint _has_parted_keys
+    cdef bint _has_bytes
     cdef bint _has_bools
     cdef bint _has_sets
     cdef object _encode
     cdef object _decode
 
     @cython.locals(text=str, is_number=bint)
-    cpdef read(self, word)
+    cpdef read(self, word, bint is_exact=*, bint is_typed=*)
     cpdef plain(self, value)
     cdef _builtins(self, value, bint str_keys)
-    cpdef answer(self, value)
+    cpdef answer(self, value, bint is_exact=*)
     cpdef take(self, answer)
-    cpdef keep(self, value, before=*)
-    cpdef fetch(self, stored)
+    cpdef keep(self, value, before=*, bint is_exact=*)
+    cdef _check(self, stored)
+    cpdef str name(self, key, bint is_exact=*)
+    cpdef fetch(self, stored, bint is_exact=*)

@@ -1,14 +1,19 @@
 # cython: binding=False
-"""How values of one type come from the words of a command, lie in the data, and are answered.
+"""How values of one type are read from a command's words, stored and answered.
 
-msgspec knows the types and converts. What is decided here: text, numbers and bytes lie in the data
-as they are, all else as msgpack. So nothing that a command or its caller holds is what is stored,
-and a value is checked against its type before it is stored. Words and answers are plain: a client
-that speaks RESP writes `3`, `2026-01-31T12:00:00Z`, or JSON for what has several parts.
+Strings, numbers and bytes are stored as they are, everything else as msgpack. So commands and
+callers never hold the stored object itself, and a value is checked against its type before it is
+stored. Words and answers are plain data: a Redis client writes `3`, `2026-01-31T12:00:00Z`, or JSON
+for a value that has parts.
+
+msgspec converts wherever it is exact, and `codecs` does the rest. Below agreement level 3 the log
+must have the same effect as in release 147e794, which uses msgspec alone: `is_exact` is false then.
 """
 
 from __future__ import annotations
 
+import contextlib
+import re
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
@@ -18,20 +23,14 @@ from msgspec import inspect as kinds
 from pyraft_fast._digest import storable
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.limits import MIB
+from pyraft_fast.machines.codecs import Items, Map, Record, Scalar, Use, codec_of
 from pyraft_fast.machines.table import Table
 
 ITEM_BYTES_MAX: Final = 1 * MIB  # of what is stored as msgpack: all of it is written each time
 INT_DIGITS: Final = 19  # with fewer an integer has less than 64 bits
 PLAIN: Final = (bytes,)  # besides None, numbers and texts, which are plain anyway
 _SIMPLE: Final = frozenset({str, int, float, bool, bytes})
-_PARTED: Final = (
-    kinds.CollectionType, kinds.DataclassType, kinds.DictType, kinds.NamedTupleType,
-    kinds.StructType, kinds.TupleType, kinds.TypedDictType,
-)  # fmt: skip
-_CHANGING: Final = (
-    kinds.AnyType, kinds.ByteArrayType, kinds.DictType, kinds.ListType, kinds.SetType,
-    kinds.TypedDictType,
-)  # fmt: skip
+_PYTHON_NAMES: Final = {"null": "None", "NoneType": "None", "array": "list", "object": "dict"}
 
 
 def _parts(kind: kinds.Type, seen: set[Any]) -> Iterator[kinds.Type]:
@@ -52,15 +51,6 @@ def _parts(kind: kinds.Type, seen: set[Any]) -> Iterator[kinds.Type]:
         yield from _parts(field.type, seen)
 
 
-def _may_change(kind: kinds.Type) -> bool:
-    """Whether a value of this very kind can be changed in place."""
-    if isinstance(kind, kinds.DataclassType):
-        return not vars(kind.cls)["__dataclass_params__"].frozen
-    if isinstance(kind, kinds.StructType):
-        return not kind.cls.__struct_config__.frozen
-    return isinstance(kind, _CHANGING)
-
-
 def _as_dict(value: Any) -> Any:
     """A dict of the state, which a command stores or returns as a whole."""
     if isinstance(value, Table):
@@ -68,38 +58,60 @@ def _as_dict(value: Any) -> Any:
     raise TypeError(f"a {type(value).__name__} cannot be stored or sent")
 
 
-class Form:
-    """One type. `where` names the place in the program that asks for it, for errors."""
+def _title(kind: Any) -> str:
+    """A type as a program writes it."""
+    return re.sub(r"<\w+ '|'>|(\w+\.|<locals>\.)+", "", str(kind)).replace("NoneType", "None")
 
-    def __init__(self, kind: Any, where: str) -> None:
+
+class Form:
+    """One type. `where` names the place in the program that uses it, for errors.
+
+    `declared` is the annotation in a generic base class, if `kind` fills in its type variables.
+    """
+
+    def __init__(self, kind: Any, where: str, declared: Any = None) -> None:
         try:
-            known = list(_parts(kinds.type_info(kind), set()))
-        except TypeError as error:
+            self.codec = codec_of(kind, {})
+        except (TypeError, NameError) as error:
             raise ConfigError(f"{where}: {error}") from None
         self.kind = kind
-        self.title = getattr(kind, "__name__", None) or str(kind)
-        for part in known:
-            if isinstance(part, kinds.CustomType | kinds.ExtType | kinds.RawType):
-                name = getattr(getattr(part, "cls", None), "__name__", type(part).__name__)
-                raise ConfigError(
-                    f"{where}: a {name} cannot be stored or sent: use numbers, texts, dates, "
-                    "enums, dataclasses, and lists and dicts of these"
-                )
-        self.classes = [part.cls for part in known if hasattr(part, "cls")]
-        self.is_simple = kind in _SIMPLE
-        self.is_fixed = not any(map(_may_change, known))
-        self.is_parted = any(isinstance(part, _PARTED) for part in known)
-        self._has_bools = any(isinstance(part, kinds.BoolType | kinds.AnyType) for part in known)
+        self.title = _title(kind)
+        self.inexact = self if declared in (None, kind) else Form(declared, where)
+        parts = list(self.codec.walk(set()))
+        records = [part for part in parts if isinstance(part, Record)]
+        infos = {type(one) for part in parts if isinstance(part, Scalar) for one in part.infos}
+        self.is_simple: bool = self.inexact.kind in _SIMPLE
+        self.is_fixed: bool = self.inexact is self and not any(part.is_mutable for part in parts)
+        self.is_parted = not isinstance(self.codec, Scalar)
+        self.has_spellings = bool(infos & {kinds.DecimalType, kinds.DateTimeType, kinds.FloatType})
+        self._has_bools = bool(infos & {kinds.BoolType, kinds.AnyType})
+        self._has_bytes = kinds.BytesType in infos
         self._has_sets = any(
-            isinstance(part, kinds.SetType | kinds.FrozenSetType) for part in known
+            isinstance(part, Items) and part.cls in (set, frozenset) for part in parts
         )
         self._encode = msgspec.msgpack.Encoder(enc_hook=_as_dict).encode
-        self._decode = msgspec.msgpack.Decoder(kind, strict=not self._has_sets).decode
+        self._decode: Any = None
+        try:
+            self._decode = msgspec.msgpack.Decoder(kind, strict=not self._has_sets).decode
+            known = _parts(kinds.type_info(kind), set())
+            self.classes = [part.cls for part in known if hasattr(part, "cls")]
+        except TypeError:  # a union of dataclasses
+            self.classes = [part.cls for part in records]
+        self.needs_codec = self._decode is None
+        self._has_parted_keys = any(
+            isinstance(part, Map) and not isinstance(part.key, Scalar) for part in parts
+        )
+        is_unusual = self.needs_codec or self._has_parted_keys
+        self._lifts = is_unusual or any(part.post_init for part in records)
+        self._lowers = self._lifts or self._has_sets or kinds.DateTimeType in infos
+        self._lowers_answers = is_unusual or self._has_sets or kinds.AnyType in infos
 
     # Words and answers
 
-    def read(self, word: Any) -> Any:
-        """The value in a word of a command. Raises ValidationError."""
+    def read(self, word: Any, is_exact: bool = True, is_typed: bool = False) -> Any:
+        """The value in a word; `is_typed` if a Python caller sent it. Raises ValidationError."""
+        if not is_exact and self.inexact is not self:
+            return self.inexact.read(word, False, False)
         if type(word) is self.kind and self.is_simple:
             return word
         if type(word) is str:
@@ -109,15 +121,23 @@ class Form:
                 return int(text)  # as msgspec does, in a third of the time
             if self.kind is bytes:
                 return word.encode("utf-8", "surrogateescape")
-            if self.is_parted and word[:1] in ("{", "["):
-                return msgspec.json.decode(word, type=self.kind, strict=False)
+        is_json = self.is_parted and type(word) is str and word[:1] in ("{", "[")
+        lifts = self._lifts and is_exact and (is_typed or self._has_parted_keys)
+        if lifts or self.needs_codec:
+            data = msgspec.json.decode(word) if is_json else word
+            return self.codec.lift(data, Use.ARGUMENT if is_typed else Use.TEXT)
+        if is_json:
+            return msgspec.json.decode(word, type=self.kind, strict=False)
         return msgspec.convert(word, self.kind, strict=False)
 
     def plain(self, value: Any) -> Any:
-        """A value as a word: None, number, text or bytes, or lists and dicts of these."""
+        """An argument as a word: None, a number, string or bytes, or lists and dicts of these.
+
+        Raises TypeError for a value that would arrive changed.
+        """
         if type(value) in _SIMPLE or value is None:
             return value
-        return self._builtins(value, False)
+        return _plain(self.codec.lower(value, Use.ARGUMENT))
 
     def _builtins(self, value: Any, str_keys: bool) -> Any:
         """Sets lie in another order in each process; where there are some, all is sorted."""
@@ -126,23 +146,57 @@ class Form:
             order="deterministic" if self._has_sets else None,
         )  # fmt: skip
 
-    def answer(self, value: Any) -> Any:
-        """The same as an answer, in which Redis' clients find 1 and 0 for True and False."""
+    def answer(self, value: Any, is_exact: bool = True) -> Any:
+        """A value as an answer, with 1 and 0 for True and False."""
         kind = type(value)
         if kind is str or kind is int or value is None:
             return value
-        plain = self.plain(value)
-        return _numbers(plain) if self._has_bools else plain
+        plain = _plain(self.codec.lower(value, Use.ANSWER) if self._lowers_answers else value)
+        return _numbers(plain, is_exact) if self._has_bools else plain
 
     def take(self, answer: Any) -> Any:
         """The value that was answered."""
         if type(answer) is self.kind and self.is_simple:
             return answer
+        if self._lifts:
+            return self.codec.lift(answer, Use.FETCH)
         return msgspec.convert(answer, self.kind, strict=False)
+
+    def received(self, answer: Any) -> Any:
+        """Prepare an answer for `take` that came over a connection, where bytes are text."""
+        return self.codec.received(answer) if self._has_bytes and answer is not None else answer
+
+    # Keys of tables
+
+    def name(self, key: Any, is_exact: bool = True) -> str:
+        """The string under which a key is stored. Raises TypeError."""
+        if is_exact and type(key) is float and key - key != 0:  # JSON has only null for these
+            if key != key:
+                raise TypeError("NaN cannot be a key, because it does not equal itself")
+            return str(key)
+        try:
+            return _text(self._builtins(key, False))
+        except TypeError:  # a set that msgspec cannot sort
+            if not is_exact:
+                raise
+            return _text(self.plain(key))
+
+    def canonical(self, key: Any) -> str:
+        """A name that all equal keys share, such as Decimal("10.5") and Decimal("10.50")."""
+        if type(key) is int and self.kind is not int:
+            key = msgspec.convert(key, self.kind)
+        data = self.codec.lower(key, Use.KEY)
+        return self.name(data, True) if type(data) is float else _text(_plain(data))
+
+    def key(self, name: str, is_exact: bool = True) -> Any:
+        """The key that is stored under a name."""
+        if is_exact and self.kind is bytes:
+            return msgspec.json.decode(name, type=bytes)
+        return self.read(name, is_exact, True)
 
     # In the data
 
-    def keep(self, value: Any, before: Any = None) -> Any:
+    def keep(self, value: Any, before: Any = None, is_exact: bool = True) -> Any:
         """What is stored for a value. Raises ValidationError or TypeError for any other type.
 
         `before` is what was stored until now, where the value may still be that.
@@ -153,9 +207,12 @@ class Form:
             if not storable(value):
                 raise TypeError("neither a number past 64 bits nor half a character can be stored")
             return value
-        if self._has_sets:
-            value = self._builtins(value, True)
-        stored = self._encode(value)
+        if not is_exact and self.inexact is not self:
+            return self.inexact.keep(value, before, False)
+        if not is_exact:
+            stored = self._encode(self._builtins(value, True) if self._has_sets else value)
+        else:
+            stored = self._encode(self.codec.lower(value, Use.STORE) if self._lowers else value)
         if stored == before:
             return stored
         if len(stored) > ITEM_BYTES_MAX:
@@ -163,33 +220,97 @@ class Form:
                 f"{len(stored)} bytes are too much for one item: declare it as a dict, so that "
                 "each entry is stored by itself"
             )
-        self._decode(stored)
+        if not is_exact:
+            self._decode(stored)
+        elif self._lowers:
+            self._check(stored)
+        elif not _equal(self._decode(stored), value):  # a subclass, a NaN, or a set in a list
+            stored = self._encode(self.codec.lower(value, Use.STORE))
         return stored
 
-    def fetch(self, stored: Any) -> Any:
-        """The value that was stored: a new one for each who asks."""
-        return stored if self.is_simple else self._decode(stored)
+    def _check(self, stored: bytes) -> None:
+        """Raise ValidationError unless the bytes can be fetched."""
+        if not self._lifts:
+            try:
+                self._decode(stored)
+                return
+            except msgspec.ValidationError as error:
+                if "RFC3339" not in str(error):  # msgspec does not know named time zones
+                    raise
+        self.codec.lift(msgspec.msgpack.decode(stored), Use.STORE)
+
+    def fetch(self, stored: Any, is_exact: bool = True) -> Any:
+        """The value that was stored, as a new object."""
+        if self.is_simple:
+            return stored
+        if not is_exact:
+            return self.inexact._decode(stored)
+        if not self._lifts:
+            try:
+                return self._decode(stored)
+            except msgspec.ValidationError:
+                pass  # a named time zone, or a number that a generic class stored as text
+        return self.codec.lift(msgspec.msgpack.decode(stored), Use.FETCH)
+
+    def fetch_all(self, stored: list[Any]) -> list[Any]:
+        """`fetch` for many values."""
+        if self.is_simple:
+            return stored
+        if not self._lifts:
+            with contextlib.suppress(msgspec.ValidationError):
+                return list(map(self._decode, stored))
+        return list(map(self.fetch, stored))
 
 
-def _numbers(value: Any) -> Any:
+def _equal(one: Any, other: Any) -> bool:
+    try:
+        return bool(one == other)
+    except ArithmeticError:  # a signaling NaN
+        return False
+
+
+def _plain(data: Any) -> Any:
+    return msgspec.to_builtins(data, builtin_types=PLAIN, enc_hook=_as_dict)
+
+
+def _text(plain: Any) -> str:
+    return plain if type(plain) is str else msgspec.json.encode(plain).decode()
+
+
+def _numbers(value: Any, is_exact: bool) -> Any:
     """1 and 0 in place of True and False."""
     if isinstance(value, bool):
         return int(value)
     if isinstance(value, dict):
-        return {name: _numbers(part) for name, part in value.items()}
-    if isinstance(value, list):
-        return [_numbers(part) for part in value]
+        names = _numbers([*value], True) if is_exact else value
+        return dict(zip(names, _numbers([*value.values()], is_exact), strict=True))
+    if isinstance(value, list) or (is_exact and isinstance(value, tuple)):
+        return type(value)([_numbers(part, is_exact) for part in value])
     return value
 
 
-def reading(form: Form, what: str) -> Callable[[Any], Any]:
-    """Read a word as `form`; what is none is an error that says what was wanted."""
+def explained(error: Exception) -> str:
+    """An error of msgspec in Python's words: "expected int, got None in .amount"."""
+    text = re.sub(r" - at `\$([^`]*)`", r" in \1", str(error)).replace("Expected", "expected")
+    return re.sub(
+        r"(expected|got) `([^`]*)`",
+        lambda found: " ".join([_PYTHON_NAMES.get(word, word) for word in _words(found)]),
+        text,
+    )
 
-    def read(word: Any) -> Any:
+
+def _words(found: re.Match[str]) -> list[str]:
+    return [found[1], *found[2].split()]
+
+
+def reading(form: Form, what: str) -> Callable[..., Any]:
+    """`form.read` with errors that name the parameter `what`."""
+
+    def read(word: Any, is_exact: bool = True, is_typed: bool = False) -> Any:
         try:
-            return form.read(word)
-        except (msgspec.ValidationError, msgspec.DecodeError, ValueError) as error:
-            shown = repr(word)[:100]
-            raise CommandError(f"{what} is a {form.title}, not {shown}: {error}") from None
+            return form.read(word, is_exact, is_typed)
+        except (msgspec.DecodeError, ValueError) as error:
+            detail = "" if form.is_simple else f": {explained(error)}"
+            raise CommandError(f"{what} must be {form.title}, not {word!r:.100}{detail}") from None
 
     return read

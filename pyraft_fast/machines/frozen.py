@@ -80,4 +80,4 @@ def key_of(part: Part, name: str) -> Any:
     """The key of an item in its dict, or None for a field that is not a dict."""
     if not isinstance(part, StoredDict):
         return None
-    return name if part.has_texts else part.names.read(name)
+    return part.key_of(name)

@@ -69,11 +69,13 @@ class Command(Generic[M, P, R]):
         is_write: bool,
         waits: bool,
         grows: bool = False,
+        since: int | None = None,
     ) -> None:
         self.method = method
         self.is_write = is_write
         self.waits = waits
         self.grows = grows
+        self.since = since
         self.__doc__ = method.__doc__
         self.__name__ = method.__name__
 
@@ -97,17 +99,22 @@ def write(method: Callable[Concatenate[M, P], R], /) -> Command[M, P, R]: ...
 
 @overload
 def write(
-    *, waits: bool = False, grows: bool = True
+    *, waits: bool = False, grows: bool = True, since: int | None = None
 ) -> Callable[[Callable[Concatenate[M, P], R]], Command[M, P, R]]: ...
 
 
-def write(method: Any = None, /, *, waits: bool = False, grows: bool = True) -> Any:
+def write(
+    method: Any = None, /, *, waits: bool = False, grows: bool = True, since: int | None = None
+) -> Any:
     """A command that changes its machine: it runs on every node, in one order, exactly once.
 
     After an exception nothing is changed. With `waits` it may call `self.wait`. One that takes no
     more memory than it frees says `grows=False`, and runs also where there is no more to give.
+
+    `since=1` promises that its arguments and answer have meant the same since version 1. Callers of
+    any of those versions are then served throughout a rollout.
     """
-    command = partial(Command, is_write=True, waits=waits, grows=grows)
+    command = partial(Command, is_write=True, waits=waits, grows=grows, since=since)
     return command if method is None else command(method)
 
 
@@ -117,14 +124,32 @@ def read(method: Callable[Concatenate[M, P], R], /) -> Command[M, P, R]: ...
 
 @overload
 def read(
-    *, waits: bool = False
+    *, waits: bool = False, since: int | None = None
 ) -> Callable[[Callable[Concatenate[M, P], R]], Command[M, P, R]]: ...
 
 
-def read(method: Any = None, /, *, waits: bool = False) -> Any:
+def read(method: Any = None, /, *, waits: bool = False, since: int | None = None) -> Any:
     """A command that only looks: it runs on the node that was asked, on current data."""
-    command = partial(Command, is_write=False, waits=waits)
+    command = partial(Command, is_write=False, waits=waits, since=since)
     return command if method is None else command(method)
+
+
+class Converter:
+    """A function that turns one stored value of the previous version into one of this version."""
+
+    def __init__(self, field: str, source: str, function: Callable[..., Any]) -> None:
+        self.field = field
+        self.source = source
+        self.function: Callable[..., Any] = getattr(function, "__func__", function)
+
+
+def converts(field: str, source: str | None = None) -> Callable[[Callable[..., Any]], Converter]:
+    """Mark a static method that migrates the values of `field` one at a time.
+
+    It takes the old value, annotated with its old type, and returns the new one. `source` is the
+    name that the field had in the previous version, if it was renamed.
+    """
+    return partial(Converter, field, source or field)
 
 
 class Machine:
@@ -135,12 +160,14 @@ class Machine:
     commands, called NAME.METHOD by Redis clients. NAME is the class in lower case, or `name=`.
 
     A class may state its `version`, and name the `earlier` ones that it can stand in for while a
-    cluster is upgraded; `migrate` then makes its state of theirs.
+    cluster is upgraded; `converts` and `migrate` carry their state over. `drops` names fields of
+    the previous version whose data are to be deleted.
     """
 
     machine_name: ClassVar[str]
     machine_version: ClassVar[int]
     machine_earlier: ClassVar[Sequence[type[Machine]]]
+    machine_drops: ClassVar[Sequence[str]]
     _work: Work
     _fields: StoredFields
     _random: Callable[[], random.Random]
@@ -151,6 +178,7 @@ class Machine:
         name: str | None = None,
         version: int = 0,
         earlier: Sequence[type[Machine]] = (),
+        drops: Sequence[str] = (),
         **kwargs: Any,
     ) -> None:
         super().__init_subclass__(**kwargs)
@@ -158,6 +186,7 @@ class Machine:
         cls.machine_name = cls.__name__.lower() if name is None else name
         cls.machine_version = version
         cls.machine_earlier = tuple(earlier)
+        cls.machine_drops = (drops,) if isinstance(drops, str) else tuple(drops)
         if not _NAME.fullmatch(cls.machine_name) or len(cls.machine_name) > NAME_LENGTH_MAX // 2:
             raise ConfigError(
                 f"{cls.__name__}: {cls.machine_name!r} cannot be a machine's name: give it one of "
@@ -207,7 +236,7 @@ class Machine:
         raise NothingYet(seconds, otherwise, line)
 
     def migrate(self, version: int) -> None:
-        """Make this version's state of that of an earlier one; runs once, before all commands."""
+        """Carry over the state of `version`. Runs once, and sees the results of `converts`."""
 
 
 _RESERVED: Final = frozenset(dir(Machine)) | set(Machine.__annotations__)

@@ -1,5 +1,6 @@
 cimport cython
 
+from pyraft_fast._digest cimport lying
 from pyraft_fast.machines.state cimport Work
 
 
@@ -14,10 +15,16 @@ cdef class Run:
     cdef public object answer
     cdef public object wait
     cdef public bint may_wait
-    cdef public object migrate
+    cdef public object admit
+    cdef public str title
+    cdef public object catalog
+    cdef public object admitted_entry
+    cdef public object admitted_name
+    cdef public bint is_typed
     cdef public Py_ssize_t count
     cdef public Py_ssize_t reads
 
+    cdef bint enter(self, name) except -1
     cdef value(self, words, Py_ssize_t at)
     @cython.locals(total=Py_ssize_t, at=Py_ssize_t)
     cdef call(self, words)

@@ -10,8 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from pyraft_fast._digest import lying
 from pyraft_fast.machines.machine import Machine, NothingYet
 from pyraft_fast.machines.state import Work
+from pyraft_fast.worker.data.agreement import MACHINES
+from pyraft_fast.worker.words import arity_error
 
 LOOK_EVERY: Final = 16  # reads, of which one is looked at for what it changed in place
 
@@ -21,6 +24,9 @@ class Run:
 
     `kinds` are the types of words that are values already, and `readers` read all others. `more`
     reads the words behind these. `wait` makes an answer of `NothingYet`.
+
+    `admit(name)` raises if a call by that name may not touch the state. Its verdict holds until the
+    machine's catalog entry changes. It returns whether it changed the state for this command.
     """
 
     def __init__(
@@ -30,12 +36,12 @@ class Run:
         name: str,
         function: Callable[..., Any],
         kinds: Sequence[Any],
-        readers: Sequence[Callable[[Any], Any]],
-        more: Callable[[Any], Any] | None,
-        answer: Callable[[Any], Any],
+        readers: Sequence[Callable[..., Any]],
+        more: Callable[..., Any] | None,
+        answer: Callable[[Any, bool], Any],
         wait: Callable[[Any, NothingYet], Any],
         may_wait: bool,
-        migrate: Callable[[], bool] | None = None,
+        admit: Callable[[str], bool],
     ) -> None:
         self.work = work
         self.machine = machine
@@ -47,16 +53,34 @@ class Run:
         self.answer = answer
         self.wait = wait
         self.may_wait = may_wait
-        self.migrate = migrate  # makes the state that of this version; whether it was another
+        self.admit = admit
+        self.title = machine.machine_name
+        self.catalog = work.databases.enter(MACHINES).data
+        self.admitted_entry: Any = None
+        self.admitted_name: Any = None
+        self.is_typed = False  # the name is pinned to a version, as Python callers send it
         self.count = len(self.readers)
         self.reads = 0
+
+    def enter(self, name: Any) -> bool:
+        """Call `admit`, unless its last verdict still holds."""
+        entry = lying(self.catalog, self.title)
+        if entry is not None and entry is self.admitted_entry and name == self.admitted_name:
+            return False
+        has_changed = self.admit(name)
+        self.admitted_entry, self.admitted_name, self.is_typed = entry, name, "@" in name
+        return has_changed
 
     def value(self, words: Any, at: int) -> Any:
         """The value in a word. Raises CommandError where there is none."""
         word = words[at]
         if at > self.count:
-            return word if self.more is None else self.more(word)
-        return word if type(word) is self.kinds[at - 1] else self.readers[at - 1](word)
+            if self.more is None:
+                raise arity_error(self.name)
+            return self.more(word, self.work.is_exact, self.is_typed)
+        if type(word) is self.kinds[at - 1]:
+            return word
+        return self.readers[at - 1](word, self.work.is_exact, self.is_typed)
 
     def call(self, words: Any) -> Any:
         """Run the method on the values in the words. The usual numbers of them need no list."""
@@ -76,11 +100,10 @@ class Run:
         work = self.work
         work.begin(self.name, True, self.may_wait)
         try:
-            if self.migrate is not None:
-                self.migrate()
+            self.enter(words[0])
             value = self.call(words)
             if not (type(value) is str or value is None):
-                value = self.answer(value)
+                value = self.answer(value, work.is_exact)
             if work.settle():
                 work.commit()
             return value
@@ -94,9 +117,8 @@ class Run:
         work = self.work
         work.begin(self.name, True, self.may_wait)
         try:
-            if self.migrate is not None:
-                self.migrate()
-            value = self.answer(self.call(words))
+            self.enter(words[0])
+            value = self.answer(self.call(words), work.is_exact)
             return value if work.is_idle() else NotImplemented
         except NothingYet as nothing:
             return self.wait(words, nothing)
@@ -106,11 +128,11 @@ class Run:
     def read(self, words: Any, is_checked: bool) -> Any:
         """Run it on the data as they are; now and then it is looked at whether it changes any."""
         work = self.work
-        work.begin(self.name, self.migrate is not None, self.may_wait)
+        work.begin(self.name, True, self.may_wait)
         try:
-            is_migrated = self.migrate is not None and self.migrate()  # for this read alone
+            is_migrated = self.enter(words[0])
             work.is_write = False
-            value = self.answer(self.call(words))
+            value = self.answer(self.call(words), work.is_exact)
             self.reads += 1
             if (is_checked or self.reads % LOOK_EVERY == 0) and not is_migrated:
                 work.settle()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import inspect
 import zlib
 from collections.abc import Callable, Mapping, MutableMapping
@@ -10,8 +11,10 @@ from typing import Any, ClassVar, Final, NamedTuple, get_args, get_origin, get_t
 import msgspec
 
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.machines.forms import Form, reading
-from pyraft_fast.machines.machine import Command, Machine, check_names
+from pyraft_fast.machines.forms import Form, explained, reading
+from pyraft_fast.machines.index import Index
+from pyraft_fast.machines.machine import Command, Converter, Machine, check_names
+from pyraft_fast.machines.records import bind
 from pyraft_fast.machines.state import Field
 from pyraft_fast.machines.table import Table
 from pyraft_fast.worker.fingerprint import fingerprint
@@ -27,7 +30,7 @@ class Parameter(NamedTuple):
 
     name: str
     form: Form
-    read: Callable[[Any], Any]
+    read: Callable[..., Any]
     is_needed: bool
 
 
@@ -43,6 +46,12 @@ class Method(NamedTuple):
     more: Parameter | None
     answer: Form
     signature: inspect.Signature
+    since: int  # the first version of the machine in which it has this meaning
+
+    @property
+    def pinned(self) -> str:
+        """The name for a call that must have this meaning or be refused."""
+        return f"{self.name}@{self.since}"
 
     @property
     def least(self) -> int:
@@ -76,6 +85,14 @@ class Method(NamedTuple):
         return [self.name, *(form.plain(arg) for form, arg in zip(forms, args, strict=False))]
 
 
+class Step(NamedTuple):
+    """How the values of one field are migrated; see `converts`."""
+
+    source: str
+    old: Form
+    function: Callable[[Any], Any]
+
+
 class Shape(NamedTuple):
     """A machine's state and commands."""
 
@@ -84,6 +101,25 @@ class Shape(NamedTuple):
     fields: dict[str, Form]
     defaults: dict[str, Any]  # as they are stored
     methods: Mapping[str, Method]  # by the name in the class
+    inexact_defaults: dict[str, Any]  # as they are stored below agreement level 3
+    indexes: Mapping[str, Index[Any]]
+    steps: Mapping[str, Step]  # by the field that they fill
+
+    @property
+    def version(self) -> int:
+        """A class that states no version has version 1."""
+        return self.kind.machine_version or 1
+
+    @property
+    def forms(self) -> list[Form]:
+        """The types in the state."""
+        return [form for pair in self.tables.values() for form in pair] + [*self.fields.values()]
+
+    @property
+    def needs_exact(self) -> bool:
+        """Whether the class uses features that came with agreement level 3."""
+        is_new = bool(self.indexes or self.steps or self.kind.machine_drops)
+        return is_new or any(form.needs_codec for form in self.forms)
 
     @property
     def plain_bytes(self) -> list[tuple[str, str]]:
@@ -99,9 +135,9 @@ class Shape(NamedTuple):
     def code(self, method: Method) -> int:
         """Stands for the code of a command, and for the classes that lie in the state."""
         found = fingerprint(method.function)
-        forms = [form for pair in self.tables.values() for form in pair] + [*self.fields.values()]
+        forms = [form.inexact for form in self.forms]
         classes = dict.fromkeys(one for form in forms for one in form.classes)
-        types = [repr(form.kind) for form in forms]
+        types = [repr(form.kind) for form in forms] + [*map(repr, self.indexes.values())]
         for one in classes:
             found += fingerprint(one)
         return (found + zlib.crc32(" ".join(types).encode())) % (2**32 - 1) + 1 if found else 0
@@ -120,27 +156,41 @@ def _look(kind: type[Machine]) -> Shape:
     tables: dict[str, tuple[Form, Form]] = {}
     fields = {VERSION: Form(int, kind.__name__)} if kind.machine_version else {}
     defaults: dict[str, Any] = {}
+    inexact_defaults: dict[str, Any] = {}
     places: dict[str, Field] = {}
+    indexes = dict(inspect.getmembers(kind, lambda value: isinstance(value, Index)))
     base = get_type_hints(Machine)
     hints = {name: hint for name, hint in _hints(kind, kind.__name__).items() if name not in base}
     check_names(kind, hints)
     for name, hint in hints.items():
-        if get_origin(hint) is ClassVar or hint is ClassVar:
+        if get_origin(hint) is ClassVar or hint is ClassVar or name in indexes:
             continue
         where, origin = f"{kind.__name__}.{name}", get_origin(hint)
         default = _default(kind, name)
+        if Index in (hint, origin):
+            raise ConfigError(f'{where}: say what it orders, as in = Index("seats", "price")')
         if hint in DICTS or origin in DICTS:
             names, values = get_args(hint) or (str, Any)
             if default is not NONE and default:
                 raise ConfigError(f"{where}: a dict begins empty; fill it in a command")
-            tables[name] = Form(names, f"{where}, its keys"), Form(values, where)
+            tables[name] = (
+                Form(bind(names, kind, name), f"{where}, its keys", names),
+                Form(bind(values, kind, name), where, values),
+            )
+            if tables[name][0].needs_codec:
+                raise ConfigError(f"{where}: a union of dataclasses can be a value, but not a key")
             continue
-        form = fields[name] = Form(hint, where)
+        form = fields[name] = Form(bind(hint, kind, name), where, hint)
         if default is not NONE:
             try:
                 defaults[name] = form.keep(default)
             except (msgspec.ValidationError, TypeError) as error:
-                raise ConfigError(f"{where}: {default!r} is no {form.title}: {error}") from None
+                raise ConfigError(
+                    f"{where}: the default {default!r} does not fit {form.title}: "
+                    f"{explained(error)}"
+                ) from None
+            with contextlib.suppress(TypeError):  # not every type can be stored that way
+                inexact_defaults[name] = form.keep(default, None, False)
         places[name] = Field(name, default)
     _check_rest(kind, {*hints})  # a ClassVar says that it is a constant
     methods = {
@@ -149,9 +199,36 @@ def _look(kind: type[Machine]) -> Shape:
     }
     if not methods:
         raise ConfigError(f"{kind.__name__} has no commands: mark methods with @write and @read")
+    for name, index in indexes.items():
+        index.check(f"{kind.__name__}.{name}", tables)
+    steps = _steps(kind, {*tables, *fields})
     for name, place in places.items():
         setattr(kind, name, place)
-    return Shape(kind, tables, fields, defaults, methods)
+    return Shape(kind, tables, fields, defaults, methods, inexact_defaults, indexes, steps)
+
+
+def _steps(kind: type[Machine], fields: set[str]) -> dict[str, Step]:
+    """The converters of this very class: inherited ones belong to an earlier migration."""
+    steps: dict[str, Step] = {}
+    used = [*kind.machine_drops]
+    for name, one in vars(kind).items():
+        if not isinstance(one, Converter):
+            continue
+        where = f"{kind.__name__}.{name}"
+        hints = _hints(one.function, where)
+        parameters = [*inspect.signature(one.function).parameters]
+        if kind.machine_version < 2:
+            raise ConfigError(f"{where}: a class that converts data needs version=2 or higher")
+        if one.field not in fields or name in fields:
+            raise ConfigError(f"{where} must convert a field, and have a name that no field has")
+        if len(parameters) != 1 or parameters[0] not in hints:
+            raise ConfigError(f"{where} must take only the old value, as in (old: OldType)")
+        steps[one.field] = Step(one.source, Form(hints[parameters[0]], where), one.function)
+        used += {one.field, one.source}
+    for name in used:
+        if used.count(name) > 1:
+            raise ConfigError(f"{kind.__name__} converts or drops {name!r} more than once")
+    return steps
 
 
 def _default(kind: type[Machine], name: str) -> Any:
@@ -192,7 +269,7 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
         if one.name not in hints:
             raise ConfigError(f"{called}: say of which type {one.name!r} is, as in {one.name}: str")
         what = f"{called}: {one.name}"
-        form = Form(hints[one.name], what)
+        form = Form(bind(hints[one.name], kind, name), what, hints[one.name])
         parameter = Parameter(one.name, form, reading(form, what), one.default is one.empty)
         if one.kind in POSITIONAL:
             parameters.append(parameter)
@@ -206,8 +283,12 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
     signature = signature.replace(
         parameters=given, return_annotation=hints.get("return", signature.return_annotation)
     )
-    answer = Form(hints.get("return", Any), f"{called}, its answer")
+    answer = Form(bind(hints.get("return", Any), kind, name), f"{called}, its answer")
+    version = kind.machine_version or 1
+    since = version if command.since is None else command.since
+    if type(since) is not int or not 1 <= since <= version:
+        raise ConfigError(f"{called}: since must be a version from 1 to {version}, not {since!r}")
     return Method(
         called, command.method, command.is_write, command.waits, command.grows, tuple(parameters),
-        more, answer, signature,
+        more, answer, signature, since,
     )  # fmt: skip

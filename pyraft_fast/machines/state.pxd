@@ -14,14 +14,17 @@ cdef class Work:
     cdef public str command
     cdef public bint is_open
     cdef public bint is_write
+    cdef public bint is_exact
+    cdef public Py_ssize_t walk_max
+    cdef public dict views
     cdef public bint is_early
     cdef public tuple parts
     cdef public list looks
     cdef public object feed
 
-    cdef begin(self, str command, bint is_write, bint may_wait)
+    cpdef begin(self, str command, bint is_write, bint may_wait)
     @cython.locals(part=Part)
-    cdef end(self)
+    cpdef end(self)
     @cython.locals(part=Part)
     cpdef bint settle(self) except -1
     @cython.locals(part=Part)
@@ -42,6 +45,10 @@ cdef class Part:
     cdef public set set_names
     cdef public dict changes
     cdef public dict deadlines
+    cdef public set removed
+    cdef public set updated
+    cdef public list views
+    cdef public object conversion
     cdef public object key
     cdef tuple alone
 
@@ -57,7 +64,7 @@ cdef class Part:
     cpdef remove(self, str name)
     cpdef check_write(self, str name)
     cpdef kept(self, Form form, str name, value, before=*)
-    @cython.locals(is_set=bint)
+    @cython.locals(is_set=bint, form=Form)
     cpdef settle(self)
     @cython.locals(data=object, ends=object)
     cpdef put(self, store)
@@ -75,6 +82,7 @@ cdef class Field:
 cdef class StoredFields(Part):
     cdef public dict forms
     cdef public dict defaults
+    cdef public dict inexact_defaults
 
     @cython.locals(form=Form)
     cpdef get(self, str name)
@@ -85,8 +93,11 @@ cdef class StoredDict(Part):
     cdef public Form form
     cdef public bint has_texts
     cdef public object kind
+    cdef public object spellings
 
     @cython.locals(names=Form)
     cpdef str name_of(self, key)
     cpdef walk(self)
-    cpdef list all_names(self)
+    cpdef bint has(self, str name) except -1
+    cpdef bint was_there(self, str name) except -1
+    cpdef forget(self)

@@ -12,21 +12,33 @@ When the command is done its bytes are others, and are stored.
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Iterable, Iterator, KeysView, Mapping
+from decimal import Decimal
+from functools import partial
+from itertools import chain, filterfalse
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from pyraft_fast._digest import asked, lying, storable
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines.forms import Form
+from pyraft_fast.machines.forms import Form, explained
 from pyraft_fast.machines.table import Table
+from pyraft_fast.machines.views import Spellings, View
 
 if TYPE_CHECKING:
     from pyraft_fast.worker.data.store import Store
 
 GONE: Final = object()  # in place of a value that was removed
 NONE: Final = object()  # in place of an argument that was not given
+EXACT_LEVEL: Final = 3  # of the agreement; below it, commands behave as in release 147e794
+NUMBERS: Final = (int, float, Decimal)
+MANY_ITEMS: Final = 1000
+
+
+class TooManyItems(BaseException):
+    """A migration walks a table that is too large for one log entry. Programs must not catch it."""
 
 
 class Work:
@@ -39,6 +51,9 @@ class Work:
         self.command = ""
         self.is_open = False
         self.is_write = False
+        self.is_exact = True  # the agreement has reached EXACT_LEVEL
+        self.walk_max = 0  # items of a table that the command may walk; 0 sets no limit
+        self.views: dict[str, list[View]] = {}  # by the title of their table
         self.is_early = False  # the cluster may not know yet where the state of machines lies
         self.parts: tuple[Part, ...] = ()  # of the state, that the command uses
         self.looks: list[Any] | None = None  # what it has looked at, if it may wait for a change
@@ -49,6 +64,7 @@ class Work:
         self.command = command
         self.is_write = is_write
         self.looks = [] if may_wait else None
+        self.is_exact = self.store.level >= EXACT_LEVEL
         self.is_open = True
 
     def end(self) -> None:
@@ -76,7 +92,7 @@ class Work:
             for name, stored in part.changes.items():
                 if stored != part.before(name) or name in part.store.deadlines:
                     return False
-            if part.deadlines:
+            if part.deadlines or part.removed:
                 return False
         return True
 
@@ -116,6 +132,10 @@ class Part:
         # What is to be stored when it is done. None removes an item.
         self.changes: dict[str, Any] = {}
         self.deadlines: dict[str, int | None] = {}  # in ms of the log's clock
+        self.removed: set[str] = set()  # if they are set again, they move to the end
+        self.updated: set[str] = set()  # read first, so that setting them keeps their expiry
+        self.views = work.views.setdefault(title, [])
+        self.conversion: Any = None  # while some items still have an earlier version's type
         self.key: Any = title  # what callers wait for who have looked at all items
         self.alone = (self,)
 
@@ -129,7 +149,10 @@ class Part:
 
     def found(self, name: str) -> Any:
         """What is stored of an item; None where nothing is."""
-        return self.store.find(name) if self.ends else lying(self.data, name)
+        stored = self.store.find(name) if self.ends else lying(self.data, name)
+        if self.conversion is not None and stored is not None:
+            return self.conversion.current(name, stored)
+        return stored
 
     def forget(self) -> None:
         """The command is done."""
@@ -141,6 +164,10 @@ class Part:
             self.changes.clear()
         if self.deadlines:
             self.deadlines.clear()
+        if self.removed:
+            self.removed.clear()
+        if self.updated:
+            self.updated.clear()
 
     def enter(self) -> None:
         """The command uses this part for the first time."""
@@ -171,7 +198,7 @@ class Part:
         if self.is_simple:
             return stored
         form = self.form_of(name)
-        value = form.fetch(stored)
+        value = form.fetch(stored, self.work.is_exact)
         if not form.is_fixed:
             self.held[name] = value
         return value
@@ -180,6 +207,8 @@ class Part:
         """Set an item. Raises CommandError for what cannot be stored."""
         self.check_write(name)
         form = self.form_of(name)
+        if self.removed and name in self.removed and self.changes.get(name, GONE) is None:
+            del self.changes[name]  # it gets a new position
         if form.is_fixed:
             self.changes[name] = self.kept(form, name, value)
         else:
@@ -196,6 +225,9 @@ class Part:
         self.set_names.discard(name)
         self.deadlines.pop(name, None)
         self.changes[name] = None
+        if self.work.is_exact:
+            self.removed.add(name)
+            self.updated.discard(name)
 
     def check_write(self, name: str) -> None:
         """An item is to be changed: raise CommandError in a command that only reads."""
@@ -207,10 +239,11 @@ class Part:
     def kept(self, form: Form, name: str, value: Any, before: Any = None) -> Any:
         """What is stored for a value, as `Form.keep`. Raises CommandError where that is nothing."""
         try:
-            return form.keep(value, before)
+            return form.keep(value, before, self.work.is_exact)
         except (msgspec.ValidationError, TypeError, ValueError, OverflowError) as error:
             raise CommandError(
-                f"{self.work.command} cannot store {self.title}[{name!r}], a {form.title}: {error}"
+                f"{self.work.command} cannot store {self.title}[{name!r}] as {form.title}: "
+                f"{explained(error)}"
             ) from None
 
     def settle(self) -> None:
@@ -218,13 +251,15 @@ class Part:
         for name, value in self.held.items():
             is_set = name in self.set_names
             before = None if is_set else self.before(name)
-            stored = self.kept(self.form_of(name), name, value, before)
-            if is_set:
+            form = self.form_of(name)
+            stored = self.kept(form, name, value, before)
+            if is_set or (stored != before and self.work.is_write):
                 self.changes[name] = stored
             elif stored != before:
-                if not self.work.is_write:
+                # Fetching alone may change the bytes: 5 in a float field comes back as 5.0.
+                fresh = form.fetch(before, self.work.is_exact)
+                if stored != self.kept(form, name, fresh, stored):
                     raise self.work.refuse(f"{self.title}[{name!r}] in place")
-                self.changes[name] = stored
 
     def put(self, store: Store) -> None:
         """Store the changes. What was set lives on; what was changed in place as long as before."""
@@ -235,6 +270,8 @@ class Part:
             elif self.held and name in self.held and name not in self.set_names:
                 data.keep(name, stored)
             else:
+                if self.removed and name in self.removed:
+                    store.delete(name)
                 data[name] = stored
                 if ends and name in ends:
                     del ends[name]
@@ -244,6 +281,10 @@ class Part:
                     store.clear_ttl(name)
                 elif name in data:
                     store.set_deadline(name, deadline)
+        if self.conversion is not None:
+            self.conversion.written(self.changes)
+        for view in self.views:
+            view.update(self.changes)
         if self.work.feed is not None:
             self.work.feed.changed(self)
         self.touched(self.changes)
@@ -259,6 +300,8 @@ class Part:
 
     def expired(self, name: str) -> None:
         """An item came to its end."""
+        for view in self.views:
+            view.update((name,))
         if self.work.feed is not None:
             self.work.feed.expired(self, name)
         self.touched((name,))
@@ -288,11 +331,13 @@ class StoredFields(Part):
     """The fields of a machine that hold one value. One that was never set has its default."""
 
     def __init__(
-        self, title: str, work: Work, forms: dict[str, Form], defaults: dict[str, Any]
-    ) -> None:
+        self, title: str, work: Work, forms: dict[str, Form], defaults: dict[str, Any],
+        inexact_defaults: dict[str, Any],
+    ) -> None:  # fmt: skip
         super().__init__(title, work)
         self.forms = forms
         self.defaults = defaults  # as they are stored
+        self.inexact_defaults = inexact_defaults
 
     def form_of(self, name: str) -> Form:
         """Of one field."""
@@ -301,7 +346,9 @@ class StoredFields(Part):
     def before(self, name: str) -> Any:
         """What was stored of a field, or its default."""
         stored = self.found(name)
-        return self.defaults.get(name) if stored is None else stored
+        if stored is not None:
+            return stored
+        return (self.defaults if self.work.is_exact else self.inexact_defaults).get(name)
 
     def get(self, name: str) -> Any:
         """The value of a field. Raises AttributeError for one without value and default."""
@@ -310,7 +357,7 @@ class StoredFields(Part):
             if name not in self.defaults:
                 raise AttributeError(f"{self.title}.{name} has no value yet, and no default")
             form = self.forms[name]
-            value = form.fetch(self.defaults[name])
+            value = form.fetch(self.before(name), self.work.is_exact)
             if not form.is_fixed:
                 self.held[name] = value
         return value
@@ -326,6 +373,7 @@ class StoredDict(Part):
         self.has_texts = names.kind is str  # for keys
         self.is_simple = form.is_simple
         self.kind = form.kind
+        self.spellings = Spellings(self) if names.has_spellings else None
 
     def form_of(self, name: str) -> Form:
         """The same for all items."""
@@ -338,26 +386,65 @@ class StoredDict(Part):
         names = self.names
         if names.is_simple and type(key) is not names.kind:
             raise TypeError(f"keys of {self.title} are {names.title}, not {type(key).__name__}")
-        plain = names.plain(key)
-        return plain if type(plain) is str else msgspec.json.encode(plain).decode()
+        name = names.name(key, self.work.is_exact)
+        if self.spellings is not None and self.work.is_exact and not self.has(name):
+            return self.spellings.find(key, name)
+        return name
+
+    def key_of(self, name: str, is_exact: bool = True) -> Any:
+        """The key that is stored under a name."""
+        return name if self.has_texts else self.names.key(name, is_exact)
+
+    def has(self, name: str) -> bool:
+        """Whether an item exists, without decoding it."""
+        if not self.work.is_exact:
+            return self.fetch(name) is not GONE
+        if not self.is_used:
+            self.enter()
+        if self.work.looks is not None:
+            self.work.looks.append((self.title, name))
+        if self.held and name in self.held:
+            return True
+        if self.changes and name in self.changes:
+            return self.changes[name] is not None
+        return self.was_there(name)
+
+    def was_there(self, name: str) -> bool:
+        """Whether an item existed before this command."""
+        return (self.store.find(name) if self.ends else lying(self.data, name)) is not None
 
     def __getitem__(self, key: Any) -> Any:
-        value = self.fetch(self.name_of(key))
+        name = self.name_of(key)
+        value = self.fetch(name)
         if value is GONE:
             raise KeyError(key)
+        if self.ends or self.deadlines:
+            self.updated.add(name)
         return value
 
     def get(self, key: Any, default: Any = None) -> Any:
         """As of any dict."""
-        value = self.fetch(self.name_of(key))
+        name = self.name_of(key)
+        value = self.fetch(name)
+        if (self.ends or self.deadlines) and type(value) in NUMBERS:
+            self.updated.add(name)
         return default if value is GONE else value
 
     def __contains__(self, key: Any) -> bool:
-        return self.fetch(self.name_of(key)) is not GONE
+        return self.has(self.name_of(key))
 
     def __setitem__(self, key: Any, value: Any) -> None:
         name = self.name_of(key)
-        if self.is_simple and type(value) is self.kind and storable(value) and not self.deadlines:
+        if self.updated and name in self.updated and self.work.is_exact:
+            deadline = self.deadline_of(name)
+            # `hits[ip] += 1` updates an item, but a new record replaces it.
+            is_update = self.held.get(name, GONE) is value or hasattr(value, "__add__")
+            self.assign(name, value)
+            if is_update and deadline is not None:
+                self.deadlines[name] = deadline
+        elif self.deadlines or self.removed:
+            self.assign(name, value)
+        elif self.is_simple and type(value) is self.kind and storable(value):
             self.check_write(name)
             self.changes[name] = value
         else:
@@ -365,9 +452,15 @@ class StoredDict(Part):
 
     def __delitem__(self, key: Any) -> None:
         name = self.name_of(key)
-        if self.fetch(name) is GONE:
+        if not self.has(name):
             raise KeyError(key)
         self.remove(name)
+
+    def forget(self) -> None:
+        """The command is done."""
+        Part.forget(self)
+        if self.spellings is not None:
+            self.spellings.asked.clear()
 
     def walk(self) -> None:
         """The command looks at all items."""
@@ -376,26 +469,46 @@ class StoredDict(Part):
         if self.work.looks is not None:
             self.work.looks.append(self.key)
 
-    def all_names(self) -> list[str]:
-        """Of all items, in the order in which they were added."""
+    def in_order(self, backwards: bool = False) -> Iterator[str]:
+        """The names of all items as of this moment, oldest first.
+
+        Nothing is copied, since the stored items stay as they are until the command is done.
+        """
         self.walk()
-        names: list[str] = self.store.live_keys()
-        if self.changes or self.set_names:
-            known = set(names)
-            new = [name for name in (*self.changes, *self.held) if name not in known]
-            gone = {name for name, stored in self.changes.items() if stored is None}
-            names = [name for name in (*names, *dict.fromkeys(new)) if name not in gone]
-        return names
+        if self.work.walk_max and len(self.data) > self.work.walk_max:
+            raise TooManyItems
+        gone = self.removed | {name for name, stored in self.changes.items() if stored is None}
+        new = [
+            name
+            for name in ({**self.changes, **self.held} if self.set_names else self.changes)
+            if self.changes.get(name, GONE) is not None
+            and (name in gone or not self.was_there(name))
+        ]
+        old: Iterator[str] = reversed(self.data) if backwards else iter(self.data)
+        if self.ends and self.store.has_due:
+            old = filter(self.store.check_ttl, old)
+        if gone:
+            old = filterfalse(gone.__contains__, old)
+        return chain(reversed(new), old) if backwards else chain(old, new)
+
+    def keys_of(self, names: Iterator[str]) -> Iterator[Any]:
+        """The keys that are stored under these names."""
+        if self.has_texts:
+            return names
+        return map(partial(self.names.key, is_exact=self.work.is_exact), names)
 
     def __iter__(self) -> Iterator[Any]:
-        names = self.all_names()
-        return iter(names if self.has_texts else [self.names.read(name) for name in names])
+        return self.keys_of(self.in_order())
+
+    def __reversed__(self) -> Iterator[Any]:
+        return self.keys_of(self.in_order(backwards=True))
 
     def __len__(self) -> int:
         self.walk()
-        if self.changes or self.set_names:
-            return len(self.all_names())
-        return self.store.live_count()
+        count: int = self.store.live_count()
+        for name in self.set_names.union(self.changes):
+            count += int(self.changes.get(name, GONE) is not None) - int(self.was_there(name))
+        return count
 
     def keys(self) -> KeysView[Any]:
         """All keys."""
@@ -403,11 +516,26 @@ class StoredDict(Part):
 
     def values(self) -> list[Any]:
         """All values."""
-        return [self.fetch(name) for name in self.all_names()]
+        names = list(self.in_order())
+        is_touched = self.held or self.changes or self.conversion is not None
+        if is_touched or len(names) < MANY_ITEMS or not self.work.is_exact:
+            return [self.fetch(name) for name in names]
+        collects = gc.isenabled()
+        gc.disable()  # the collector would walk the growing list again and again
+        try:
+            values = self.form.fetch_all([lying(self.data, name) for name in names])
+        finally:
+            if collects:
+                gc.enable()
+        if not self.form.is_fixed:
+            self.held.update(zip(names, values, strict=True))
+        return values
 
     def items(self) -> list[tuple[Any, Any]]:
         """All keys with their values."""
-        return [(key, self[key]) for key in self]
+        if not self.work.is_exact:
+            return [(key, self[key]) for key in self]
+        return list(zip(self, self.values(), strict=True))
 
     def pop(self, key: Any, default: Any = NONE) -> Any:
         """Remove an item and return it."""
@@ -422,11 +550,9 @@ class StoredDict(Part):
 
     def popitem(self) -> tuple[Any, Any]:
         """Remove the newest item and return it."""
-        names = self.all_names()
-        if not names:
-            raise KeyError(f"{self.title} is empty")
-        key = names[-1] if self.has_texts else self.names.read(names[-1])
-        return key, self.pop(key)
+        for key in reversed(self):
+            return key, self.pop(key)
+        raise KeyError(f"{self.title} is empty")
 
     def setdefault(self, key: Any, default: Any = None) -> Any:
         """The value of an item, which is set first if there is none."""
@@ -446,7 +572,7 @@ class StoredDict(Part):
 
     def clear(self) -> None:
         """Remove all items."""
-        for name in self.all_names():
+        for name in self.in_order():
             self.remove(name)
 
     def copy(self) -> dict[Any, Any]:
@@ -464,7 +590,7 @@ class StoredDict(Part):
     def expire(self, key: Any, seconds: float | None) -> None:
         """Let an item end in so many seconds; None lets it live on. Raises KeyError."""
         name = self.name_of(key)
-        if self.fetch(name) is GONE:
+        if not self.has(name):
             raise KeyError(key)
         if not self.work.is_write:
             raise self.work.refuse(f"the end of {self.title}[{name!r}]")
@@ -474,15 +600,18 @@ class StoredDict(Part):
     def seconds_left(self, key: Any) -> float | None:
         """How long an item still lives; None where it has no end. Raises KeyError."""
         name = self.name_of(key)
-        if self.fetch(name) is GONE:
+        if not self.has(name):
             raise KeyError(key)
-        if name in self.deadlines:
-            deadline = self.deadlines[name]
-        elif name in self.set_names or name in self.changes:
-            return None
-        else:
-            deadline = self.store.deadlines.get(name)
+        deadline = self.deadline_of(name)
         return None if deadline is None else self.work.store.left_ms(deadline) / 1000
+
+    def deadline_of(self, name: str) -> int | None:
+        """When an item expires, as far as the command has come."""
+        if name in self.deadlines:
+            return self.deadlines[name]
+        if name in self.set_names or name in self.changes:
+            return None
+        return self.store.deadlines.get(name)
 
 
 Table.register(StoredDict)

@@ -11,9 +11,10 @@ V = TypeVar("V")
 
 
 class Table(MutableMapping[K, V]):
-    """A dict whose items may have an end: `locks: Table[str, Lock]`.
+    """A dict whose items may expire: `locks: Table[str, Lock]`.
 
-    An item that is set anew has no end. One that is changed in place keeps it.
+    An item keeps its expiry when it is changed in place or updated with `+=`. Replacing it with a
+    new value removes the expiry.
     """
 
     __slots__ = ()

@@ -18,6 +18,7 @@ from typing import Any, Final, NoReturn
 from pyraft_fast._entry import header, packb, unpackb
 from pyraft_fast.errors import CommandError, DamagedFile, broken
 from pyraft_fast.machines.shape import shape_of
+from pyraft_fast.replay.forecast import forecast
 from pyraft_fast.replay.past import Past
 from pyraft_fast.replay.showing import held_by
 from pyraft_fast.replay.states import blocks, words_of
@@ -29,6 +30,7 @@ from pyraft_fast.serving.process.service import Service
 from pyraft_fast.serving.replica.apply import Applier, NodeFailure
 from pyraft_fast.serving.replica.consensus_link import Consensus, Events
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
+from pyraft_fast.serving.upgrades.programs import Functions, Unable
 from pyraft_fast.storage.parts import hashable
 from pyraft_fast.worker.commands.once import Once
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
@@ -63,7 +65,10 @@ class _Replay(Applier):
         """Look up a row as a node does, with a stand-in for unknown commands."""
         if offset == SYSTEM_OFFSET:
             self.ours += 1
-            return self._rows.find_logged(offset, words[0])
+            try:
+                return self._rows.find_logged(offset, words[0])
+            except Unable:  # a migration that this program lacks
+                return Row(words[0], self._lack, 1, UNLIMITED, self._rows.failures)
         try:
             return super().find_row(offset, words)
         except NodeFailure:
@@ -117,6 +122,13 @@ class Player(Engine):
         trace = Trace(store, numbers, map(hashable, keys))
         self._play(place, until, Watch(store, trace))
         self._send([trace.seen, trace.writers()])
+
+    def answer_forecast(self, path: str) -> None:
+        """What this program would do to the data of a backup."""
+        host: Any = self._host
+        for _ in self._set_up(Track(OFF, host.store)).load(path):
+            continue
+        self._send(forecast(host.store, host.machines.versions, Functions(host.worker_map).look()))
 
     def answer_state(self) -> None:
         """Send the checksums of all keys in blocks."""

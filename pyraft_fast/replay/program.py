@@ -40,21 +40,24 @@ class Program:
     starts a node.
     """
 
-    def __init__(self, line: str, past: Past) -> None:
+    def __init__(self, line: str, past: Past | None) -> None:
         words = _words(line)
         self.name = words[1] if words[0] == "-m" and len(words) > 1 else words[0]
         self._folder = tempfile.TemporaryDirectory(prefix="pyraft-fast-replay-")
         self._output = os.path.join(self._folder.name, "output")
         data = os.path.join(self._folder.name, "data")  # the node's own folder is left alone
         os.mkdir(data)
-        identity = ["-i", past.nid, "-a", past.addr, "--dir", data]
+        nid, addr = ("1", "127.0.0.1:5010") if past is None else (past.nid, past.addr)
+        identity = ["-i", nid, "-a", addr, "--dir", data]
         self._is_ready = False
         self._status: int | None = None  # exit status, once the process has ended
         self._line, theirs = Pipe()
         self._pid = os.fork()
         if not self._pid:
             self._line.close()
-            Player.past, Player.line = past, theirs
+            Player.line = theirs
+            if past is not None:
+                Player.past = past
             _become(words, identity, self._output)
         theirs.close()
 

@@ -101,8 +101,18 @@ class Cluster:
 
     def _agree(self) -> None:
         """Raise the agreement level to that of this release."""
+        self._write_system([AGREE, 0, Agreement(level=LEVEL).encode()])
+
+    def _migrate(self) -> None:
+        """Record the schemas of the machines, and run the migrations that are due."""
+        versions = self.node.machines.versions
+        for lineage in versions.lineages.values():
+            for words in versions.entries_at_once(lineage):
+                self._write_system(words)
+
+    def _write_system(self, words: list[Any]) -> None:
         batch = _entry.Batch()
-        batch.add([AGREE, 0, Agreement(level=LEVEL).encode()], SYSTEM_OFFSET)
+        batch.add(words, SYSTEM_OFFSET)
         self._write(_entry.KIND_COMMANDS, 1, batch.take())
         self._settle()
 
@@ -112,7 +122,7 @@ class Cluster:
         """The commands of a machine, which answer at once: `cluster[Orders].add("a", "pen", 3)`."""
         __tracebackhide__ = True
         self._program.add(kind)
-        return AtOnce(kind, self._submit)  # type: ignore[return-value]
+        return AtOnce(kind, self._call)  # type: ignore[return-value]
 
     @property
     def later(self) -> Later:
@@ -126,6 +136,9 @@ class Cluster:
         """Run a command as a client would send it, and return its answer or raise its error."""
         __tracebackhide__ = True
         return answer_of(self._submit(words))
+
+    def _call(self, words: list[Any]) -> Future:
+        return self.node.machines.pinning(self._submit)(words)
 
     def _submit(self, words: Sequence[Any]) -> Future:
         return self.node.engine.submit(words)
@@ -247,9 +260,11 @@ class Cluster:
     def upgrade(self, *machines: type[Machine]) -> None:
         """Restart all nodes with new versions of machines, keeping their state.
 
-        Each replaces the machine of the same name. The commands so far are compared first.
+        Each replaces the machine of the same name. The commands so far are compared first. Raises
+        CommandError for a change that a real cluster would refuse.
         """
         with self._working():
+            self._migrate()
             self.check()
             names = {kind.machine_name: kind for kind in machines}
             known = [names.pop(one.machine_name, one) for one in self._program.machines]
@@ -258,6 +273,7 @@ class Cluster:
             self._history, self._snapshot = History(), base
             self._program = Program(self._is_used, {**self._program}, [*known, *names.values()])
             self._restart([])
+            self._migrate()
 
     def _restart(self, snapshots: Sequence[Saved]) -> None:
         """Restart each node from its snapshot, or from the start of the log if it has none."""
@@ -419,6 +435,9 @@ class AtOnce:
         self._kind = kind
         self._calls = Calls(kind, ask)
 
+    def __dir__(self) -> list[str]:
+        return dir(self._calls)
+
     def __getattr__(self, name: str) -> Callable[..., Any]:
         call = getattr(self._calls, name)
 
@@ -439,7 +458,7 @@ class Later:
 
     def __getitem__(self, kind: type[M]) -> type[M]:
         self._cluster.handlers.add(kind)
-        return Calls(kind, self._cluster._submit)  # type: ignore[return-value]
+        return Calls(kind, self._cluster._call)  # type: ignore[return-value]
 
 
 def _ms(seconds: float) -> int:

@@ -17,6 +17,7 @@ from pyraft_fast.replay.showing import TEXT, Held, held_by, pack_value
 from pyraft_fast.replay.touching import Touching
 from pyraft_fast.replay.watching import Function
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
+from pyraft_fast.worker.data.agreement import unpinned
 from pyraft_fast.worker.data.codes import PLAIN
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.waiting import Wait
@@ -93,7 +94,7 @@ class Recorder:
             touching.begin()
             answer = self._run(row, node, words)
             done = Done(row.name, packed(answer), *self._look(touching))
-            self._history.take(self.number, self._where, words, done)
+            self._history.take(self.number, self._where, [unpinned(words[0]), *words[1:]], done)
             self.number += 1
             return answer
 

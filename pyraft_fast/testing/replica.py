@@ -35,7 +35,7 @@ from pyraft_fast.storage.disk import OsDisk
 from pyraft_fast.storage.snapshot import write_snapshot
 from pyraft_fast.testing.history import History, Recorder
 from pyraft_fast.testing.programs import BuiltIn, Program
-from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
+from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, unpinned
 from pyraft_fast.worker.data.copies import copied
 from pyraft_fast.worker.worker import MergedWorker
 
@@ -95,7 +95,7 @@ class Reads(Rows):
             except RaftException:
                 raise
             except BaseException as error:
-                raise self.history.failure(str(words[0]).lower(), error) from error
+                raise self.history.failure(unpinned(str(words[0]).lower()), error) from error
 
         return read
 

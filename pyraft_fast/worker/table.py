@@ -16,6 +16,8 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
+from pyraft_fast.worker.data.agreement import unpinned
+from pyraft_fast.worker.marks import marks_of
 from pyraft_fast.worker.words import Words, arity_error, cited
 
 CALLBACKS: Final = frozenset(
@@ -220,6 +222,11 @@ class Table:
             return None
         with self._lock:  # so that a change in another thread cannot leave an old row behind
             entry = self._find(low)
+            if entry is None and "@" in low:  # a machine's command, pinned to a version
+                low = unpinned(low)
+                entry = self._find(low)
+                if entry is not None and not marks_of(entry[0]).machine:
+                    return None
             if entry is None:
                 return None
             if len(self.rows) >= _ROWS_MAX:

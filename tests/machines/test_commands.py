@@ -14,7 +14,7 @@ import pytest
 
 from pyraft_fast import Machine, RaftNode, read, write
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
-from pyraft_fast.worker.data.agreement import Agreement
+from pyraft_fast.worker.data.agreement import Agreement, Meaning, unpinned
 from pyraft_fast.worker.marks import marks_of
 from pyraft_fast.worker.waiting import Wait
 from tests.machines.orders import Order, Orders, SoldOut, State, Stock
@@ -37,7 +37,7 @@ class Bench:
     def __call__(self, *words: Any) -> Any:
         self.time_ms += 1
         self.node.store.begin(self.time_ms)
-        function = self.node.get_handler_func(words[0])
+        function = self.node.get_handler_func(unpinned(words[0]))
         applied = None if self.is_called else marks_of(function).applied
         return (applied or function)(self.node, list(words))
 
@@ -73,7 +73,7 @@ def test_only_what_msgspec_takes_for_a_number_is_one(run: Bench) -> None:
         try:
             number = msgspec.convert(word, int, strict=False)
         except msgspec.ValidationError:
-            with pytest.raises(CommandError, match="amount is a int, not"):
+            with pytest.raises(CommandError, match="amount must be int, not"):
                 run("stock.put", "pen", word)
         else:
             assert run("stock.put", f"item {word}", word) == number
@@ -112,9 +112,9 @@ def test_an_exception_leaves_nothing_half_done(run: Bench) -> None:
 
 
 def test_what_cannot_be_stored_is_refused_when_it_is_written(run: Bench) -> None:
-    with pytest.raises(CommandError, match=r"orders.add: amount is a int, not 'three'"):
+    with pytest.raises(CommandError, match=r"orders.add: amount must be int, not 'three'"):
         run("orders.add", "a", "pen", "three")
-    with pytest.raises(CommandError, match=r"orders.put: order is a Order"):
+    with pytest.raises(CommandError, match=r"orders.put: order must be Order"):
         run("orders.put", "a", "pen")
     assert run.state() == {}
 
@@ -209,7 +209,7 @@ def test_a_command_that_waits_says_so(run: Bench) -> None:
         run("stock.hope")
 
 
-def test_a_new_version_makes_its_state_of_the_old_one(tmp_path: Any) -> None:
+def test_at_level_2_the_first_write_migrates(tmp_path: Any) -> None:
     class Old(Machine, name="prices"):
         cents: dict[str, int]
 
@@ -242,6 +242,7 @@ def test_a_new_version_makes_its_state_of_the_old_one(tmp_path: Any) -> None:
     run.node.store.begin(NOW_MS)
     stated.earlier[1](run.node, ["prices.set", "pen", "250"])  # while others know no version 2
     assert run.state() == {"prices.cents": {"pen": 250}}
+    run.node.store.agree(Agreement(2, {"prices.set": Meaning(2, 0, True)}))
     assert run("prices.get", "pen") == 2.5
     assert run.state() == {"prices.cents": {"pen": 250}}
     run("prices.set", "ink", "4.5")

@@ -5,7 +5,8 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from pyraft_fast.serving.upgrades.standstill import Standstill, Unable
+from pyraft_fast.serving.upgrades.programs import Unable
+from pyraft_fast.serving.upgrades.standstill import Standstill
 from pyraft_fast.worker.data.agreement import Meaning
 
 

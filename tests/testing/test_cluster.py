@@ -329,5 +329,5 @@ def test_a_migration_has_to_do_the_same_everywhere() -> None:
     cluster[Cents].set("pen", 250)
     cluster.upgrade(Lazy)
     cluster[Lazy].set("ink", 1)
-    with pytest.raises(Differs, match=r"prices.set left a different prices.euros\['pen'\]"):
+    with pytest.raises(Differs, match=r"migrate prices 2 .* different prices.euros\['pen'\]"):
         cluster.check()

@@ -31,10 +31,11 @@ from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.serving.replica.rows import Rows
 from pyraft_fast.serving.replica.sessions import FRESH, GAP, Sessions
 from pyraft_fast.serving.replica.timing import Stopwatch, Tally
-from pyraft_fast.serving.upgrades.standstill import UNSTATED, Unable, check_known
+from pyraft_fast.serving.upgrades.programs import Unable
+from pyraft_fast.serving.upgrades.standstill import UNSTATED, check_known
 from pyraft_fast.storage.snapshot import Item, Meta, items_in_steps, read_meta
 from pyraft_fast.worker.commands.once import NAME as ONCE
-from pyraft_fast.worker.data.agreement import Meaning, read_agreement
+from pyraft_fast.worker.data.agreement import Meaning, read_agreement, unpinned
 from pyraft_fast.worker.data.codes import DATABASE, PLAIN, SCRIPT, thaw_in_steps
 from pyraft_fast.worker.data.dice import Dice
 from pyraft_fast.worker.data.store import Store
@@ -309,7 +310,7 @@ class Applier:
         """Run the write that RAFT.ONCE carries. A program's commands know only database 0."""
         store = node.store
         offset = -store.number
-        if offset and str(words[0]).lower() in self._host.store.agreement.commands:
+        if offset and unpinned(str(words[0]).lower()) in self._host.store.agreement.commands:
             offset = 0
         if store.notes.on:  # the write has notes of its own
             store.notes.end(ONCE, store.data, store.deadlines)

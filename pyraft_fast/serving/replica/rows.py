@@ -20,7 +20,7 @@ from pyraft_fast.serving.replica.timing import Stopwatch, Tally
 from pyraft_fast.serving.upgrades.versions import Versions
 from pyraft_fast.worker import table
 from pyraft_fast.worker.commands.once import do_once
-from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
+from pyraft_fast.worker.data.agreement import MACHINES_LEVEL, SYSTEM_OFFSET, unpinned
 from pyraft_fast.worker.data.databases import LEVEL, database_at, name_in, within
 from pyraft_fast.worker.data.keeping import writing
 from pyraft_fast.worker.growth import may_grow
@@ -207,7 +207,9 @@ class Rows:
         function = self._writing(function)
         if offset != SYSTEM_OFFSET:  # its EXEC has commands, which are observed
             function = self._host.store.changes.observed(name.lower(), function)
-        row = Row(name.lower(), function, 1, UNLIMITED, self.failures)
+        has_pins = self._host.store.level >= MACHINES_LEVEL  # digests include the name
+        shown = unpinned(name.lower()) if has_pins else name.lower()
+        row = Row(shown, function, 1, UNLIMITED, self.failures)
         row.write = True
         self._count(row, row.name)
         if not offset:

@@ -44,7 +44,7 @@ from pyraft_fast.serving.snapshots.saving import Saving
 from pyraft_fast.serving.soon import Soon
 from pyraft_fast.serving.upgrades import standstill
 from pyraft_fast.serving.upgrades.agreeing import Program
-from pyraft_fast.serving.upgrades.standstill import Unable
+from pyraft_fast.serving.upgrades.programs import Unable
 from pyraft_fast.serving.upgrades.versions import VersionOwner, Versions
 from pyraft_fast.settings import Settings
 from pyraft_fast.worker.admin import shared_settings
@@ -256,7 +256,8 @@ class Shard(VersionOwner):
 
     def update_serving(self) -> None:
         """Serve, if a leader is known and the time."""
-        self.read_queue.set_serving(self.role.serving and self.clocks.is_settled)
+        is_settled = self.clocks.is_settled and not self.versions.machines.is_switching
+        self.read_queue.set_serving(self.role.serving and is_settled)
         self._let_write()
 
     def set_clock(self, follows_wall: bool, advance_ms: int) -> None:
@@ -355,6 +356,11 @@ class Shard(VersionOwner):
     def agreement_changed(self) -> None:
         self.clocks.agreed()
 
+    def save_copy(self, saved: Future, path: str) -> bool:
+        is_free = not self.saving.writer.busy
+        self.saving.want(saved, path)
+        return is_free and self.saving.writer.busy
+
     def peer_memory_changed(self) -> None:
         self.memory.look()
 
@@ -362,7 +368,7 @@ class Shard(VersionOwner):
         return program._replace(shift_ms=self.clocks.shift_ms, memory=self.memory.fill)
 
     def is_loading(self) -> bool:
-        return self._loading is not None
+        return self._loading is not None or self.standstill.is_inside_entry
 
     def write_ahead(self, words: list[Any]) -> None:
         """Put a command of the system's own into the log, in front of all that has not left yet.
@@ -652,6 +658,7 @@ class Shard(VersionOwner):
     def drop_consensus(self) -> None:
         """End it, and answer whoever waits for something that only consensus could bring."""
         self.standstill.end()
+        self.versions.lead(False, False)
         self.memory.stop()
         if self._sweeping is not None:
             self._sweeping.cancel()

@@ -58,6 +58,8 @@ class Saving:
 
     def write_if_due(self) -> None:
         """Write one if the log behind the newest is long enough."""
+        if self._owner.is_loading():
+            return
         if self.writer.is_due(*self._applier.behind(self.index), self._settings.log_max):
             self.write([])
 

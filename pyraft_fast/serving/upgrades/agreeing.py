@@ -11,12 +11,14 @@ a program that cannot run what was agreed meanwhile, it gets its data from the o
 from __future__ import annotations
 
 from collections.abc import Mapping
+from types import MappingProxyType
 from typing import Final, NamedTuple, TypeAlias
 
 from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.serving.replica.fill import Fill
 from pyraft_fast.worker.data.agreement import Lacking, Meaning, read_value
+from pyraft_fast.worker.upgrading import Note, Offer
 
 # A note between serving sides, beside those of `digests`; release 02851c3 passes over version 2.
 PROGRAM_NOTE: Final = 3
@@ -30,13 +32,14 @@ class Program(NamedTuple):
     """What a node can: the level of our own commands, and its program's write commands.
 
     `shift_ms` is how far its wall clock is ahead of the log's; None where it does not know.
-    `memory` says how full it is.
+    `memory` says how full it is, and `machines` which classes it has for its typed machines.
     """
 
     level: int
     offers: Offers
     shift_ms: int | None = None
     memory: Fill = Fill()
+    machines: Note = MappingProxyType({})
 
 
 LEGACY: Final = Program(1, {})  # a node of a release that tells nothing
@@ -45,7 +48,11 @@ LEGACY: Final = Program(1, {})  # a node of a release that tells nothing
 def encode(program: Program) -> bytes:
     """A program as a note for other nodes."""
     offers = {name: [list(one) for one in offer] for name, offer in program.offers.items()}
-    facts = [program.level, program.shift_ms, offers, *program.memory]
+    machines = {
+        name: [[version, *offer] for version, offer in known.items()]
+        for name, known in program.machines.items()
+    }
+    facts = [program.level, program.shift_ms, offers, *program.memory, machines]
     return bytes(packb([PROGRAM_NOTE, NOTE_VERSION, *facts]))
 
 
@@ -56,7 +63,11 @@ def decode(note: bytes) -> Program | None:
         return None
     try:
         _, _, level, shift_ms, offers, *fill = fields
-        is_full, permille, *_ = fill or Fill()
+        is_full, permille, *more = fill or Fill()
+        machines = {
+            str(name): {int(one): Offer(int(code), bool(fits)) for one, code, fits, *_ in known}
+            for name, known in (more[0] if more else {}).items()
+        }
         read: dict[str, tuple[Meaning, ...]] = {}
         for name, offer in offers.items():
             meanings = tuple(read_value(one) for one in offer)
@@ -64,7 +75,7 @@ def decode(note: bytes) -> Program | None:
                 raise ValueError("an offer without versions")
             read[str(name)] = meanings  # type: ignore[assignment]
         shift_ms = None if shift_ms is None else int(shift_ms)
-        return Program(int(level), read, shift_ms, Fill(bool(is_full), int(permille)))
+        return Program(int(level), read, shift_ms, Fill(bool(is_full), int(permille)), machines)
     except (TypeError, ValueError, AttributeError) as error:
         raise ProtocolError(f"a note about a program is malformed: {error}") from error
 
@@ -87,6 +98,26 @@ def common(offers: Mapping[str, tuple[Meaning, ...]], first: str) -> Meaning | L
     # Nothing suits all: those are in the way who cannot run what most can.
     most = max(known, key=lambda one: sum(can(offer, one) for offer in offers.values()))
     return tuple(sorted(nid for nid, offer in offers.items() if not can(offer, most)))
+
+
+def fitting(program: Program, stored: Mapping[str, int], is_exact: bool) -> Program:
+    """A program without the versions of machine commands that must not touch the state.
+
+    `stored` has the version of the state for each command of a machine, or 0 if there is no state.
+    Below level 3 (not `is_exact`) a newer version fits too, since its first write migrates.
+    """
+
+    def fits(name: str, version: int) -> bool:
+        if name not in stored or not is_exact:
+            return version >= stored.get(name, 0)
+        offer = program.machines.get(name.partition(".")[0], {}).get(version)
+        return offer is not None and offer.is_usable and stored[name] in (0, version)
+
+    offers = {
+        name: tuple(one for one in offer if fits(name, one.version))
+        for name, offer in program.offers.items()
+    }
+    return program._replace(offers={name: offer for name, offer in offers.items() if offer})
 
 
 def agree(

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
+from pyraft_fast.errors import RaftException
 from pyraft_fast.worker.data.agreement import Meaning, key_of
 from pyraft_fast.worker.fingerprint import fingerprint
 from pyraft_fast.worker.marks import marks_of
@@ -17,6 +18,26 @@ from pyraft_fast.worker.versions import stated_of
 
 REPLACED_MAX: Final = 4  # handlers of one command that are kept
 Function = Callable[..., Any]
+
+
+class Unable(RaftException):
+    """The entry behind the last one applied has a command that this program cannot run.
+
+    `is_begun`: commands before it in the entry were run, so only other data can help.
+    """
+
+    def __init__(self, index: int, name: str, meaning: Meaning, is_begun: bool = False) -> None:
+        what = name if name.startswith("machine ") else f"handler {name!r}"
+        super().__init__(
+            f"entry {index} of the log needs version {meaning.version} of {what}, and "
+            "this program does not have it"
+            if meaning.stated
+            else f"entry {index} of the log needs handler {name!r} as it was then, and this "
+            "program does not have it, or with other code"
+        )
+        self.index = index
+        self.name = name
+        self.is_begun = is_begun
 
 
 def code_of(function: Function) -> int:

@@ -16,8 +16,8 @@ import asyncio
 from typing import Any, Final, Protocol
 
 from pyraft_fast import _entry
-from pyraft_fast.errors import RaftException
 from pyraft_fast.serving.host import Host
+from pyraft_fast.serving.upgrades.programs import Unable
 from pyraft_fast.serving.upgrades.versions import Versions
 from pyraft_fast.worker.commands.once import CARRIED
 from pyraft_fast.worker.commands.once import NAME as ONCE
@@ -35,30 +35,11 @@ HELP_SECONDS: Final = 15.0  # without data, before somebody is told what to do
 UNSTATED: Final = Meaning(1, 0, False)
 
 
-class Unable(RaftException):
-    """The entry behind the last one applied has a command that this program cannot run.
-
-    `is_begun`: commands before it in the entry were run, so only other data can help.
-    """
-
-    def __init__(self, index: int, name: str, meaning: Meaning, is_begun: bool = False) -> None:
-        super().__init__(
-            f"entry {index} of the log needs version {meaning.version} of handler {name!r}, and "
-            "this program does not have it"
-            if meaning.stated
-            else f"entry {index} of the log needs handler {name!r} as it was then, and this "
-            "program does not have it, or with other code"
-        )
-        self.index = index
-        self.name = name
-        self.is_begun = is_begun
-
-
 CURE: Final = (
-    "Start the program as it was once more and stop it in order (Ctrl-C or SIGTERM): then nothing "
-    "of it is left to be run again. Or keep the earlier function beside the new one, with "
-    "@version. A node alone can also run the log through the changed code, whatever becomes of the "
-    "data: start it with --accept-changes"
+    "Start the program that wrote the entry and stop it cleanly (Ctrl-C or SIGTERM), so that its "
+    "commands need not run again. Or keep the earlier code next to the new, with @version for a "
+    "handler or earlier=[...] for a machine. A single node can also run the log through the "
+    "changed code, whatever that does to the data: start it with --accept-changes"
 )
 
 
@@ -106,6 +87,11 @@ class Standstill:
 
     def __bool__(self) -> bool:
         return self._error is not None
+
+    @property
+    def is_inside_entry(self) -> bool:
+        """Whether part of the entry was applied, so that the data must not go into a snapshot."""
+        return self._error is not None and self._error.is_begun
 
     def begin(self, error: Unable) -> None:
         """The log cannot go on."""

@@ -22,12 +22,22 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from pyraft_fast.errors import ProtocolError, RaftException, TryAgain
+from pyraft_fast.future import Future
 from pyraft_fast.limits import DIGESTS_BYTES_MAX
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.replica.fill import Fill
 from pyraft_fast.serving.replica.members import Members
-from pyraft_fast.serving.upgrades.agreeing import LEGACY, Program, agree, can, decode, encode
-from pyraft_fast.serving.upgrades.programs import Function, Functions
+from pyraft_fast.serving.upgrades.agreeing import (
+    LEGACY,
+    Commands,
+    Program,
+    agree,
+    can,
+    decode,
+    encode,
+    fitting,
+)
+from pyraft_fast.serving.upgrades.programs import Function, Functions, Unable
 from pyraft_fast.storage import names
 from pyraft_fast.storage.small import read_small, write_small
 from pyraft_fast.worker.acl.users import DELETE as DELETE_USERS
@@ -37,6 +47,8 @@ from pyraft_fast.worker.admin.shared_settings import SHARE, do_share
 from pyraft_fast.worker.data.agreement import (
     AGREE,
     LEVEL,
+    MACHINES,
+    MACHINES_LEVEL,
     SYSTEM_OFFSET,
     Agreement,
     Lacking,
@@ -50,6 +62,7 @@ from pyraft_fast.worker.data.databases import LEVEL as DATABASES_LEVEL
 from pyraft_fast.worker.data.watches import EXEC, UNWATCH, WATCH, do_exec, do_unwatch, do_watch
 from pyraft_fast.worker.marks import marks_of
 from pyraft_fast.worker.records import CONNECTION, OURS, level_of
+from pyraft_fast.worker.upgrading import MIGRATE, MachineVersions, Note, early_pin
 
 logger = logging.getLogger(__name__)
 
@@ -70,6 +83,11 @@ class VersionOwner:
     def update_loading(self) -> None: ...
     def agreement_changed(self) -> None: ...
     def peer_memory_changed(self) -> None: ...
+    def update_serving(self) -> None: ...
+    def save_copy(self, saved: Future, path: str) -> bool:
+        """See `upgrading.Cluster.save`."""
+        return False
+
     def describe(self, program: Program) -> Program:
         """Add this node's clock and memory to the note for the other nodes."""
         return program
@@ -86,12 +104,16 @@ def refusal(name: str, nids: Iterable[str]) -> TryAgain:
     )
 
 
-def needs_upgrade(name: str, nids: Iterable[str]) -> TryAgain:
-    """The error for one of our commands that some nodes' release does not know."""
-    nodes = ", ".join(sorted(nids)) or "unknown yet"
+def needs_upgrade(name: str, older: list[str], unheard: list[str]) -> TryAgain:
+    """The error for a command that needs a level which some nodes are not known to have."""
+    if older:
+        return TryAgain(
+            f"'{name}' was not executed: some nodes run an older release ({', '.join(older)}); it "
+            "can be used when all are upgraded"
+        )
     return TryAgain(
-        f"'{name}' was not executed: some nodes run an older release ({nodes}); it can be used "
-        "when all are upgraded"
+        f"'{name}' was not executed: some nodes have not reported their release yet "
+        f"({', '.join(unheard)}); try again when all have started"
     )
 
 
@@ -110,11 +132,11 @@ class Versions:
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, owner: VersionOwner, folder: str
     ) -> None:
-        self._host = host
+        self.host = host
         self._path = names.joined(folder, names.program_name(host.nid))
         self._cluster = 0
         self._before: dict[str, Meaning] = {}
-        self._loop = loop
+        self.loop = loop
         self._owner = owner
         self._functions = Functions(host.worker_map)
         self.mine = Program(LEVEL, {})
@@ -132,6 +154,12 @@ class Versions:
         self._proposed = (-1, 0.0)  # behind the agreement of which entry, and when
         self._asked_level = 1
         self._warned: set[str] = set()
+        self.folder = folder
+        machines = getattr(host, "machines", None)
+        self.machines: MachineVersions = (
+            MachineVersions() if machines is None else machines.versions
+        )
+        self.machines.attach(self)
 
     @property
     def has_others(self) -> bool:
@@ -155,7 +183,7 @@ class Versions:
     def _keep(self) -> None:
         """Note the commands that are new to the log."""
         new = {name: offer[0] for name, offer in self.mine.offers.items()}
-        if self._host.store.level == 1 and self._cluster and new.keys() - self._before.keys():
+        if self.host.store.level == 1 and self._cluster and new.keys() - self._before.keys():
             self._before = {**new, **self._before}
             said = {name: list(one) for name, one in self._before.items()}
             write_small(self._path, [self._cluster, said])
@@ -171,7 +199,7 @@ class Versions:
         return any(program.level > 1 for program, _ in self._heard.values())
 
     def _in_force(self) -> Mapping[str, Meaning | Lacking]:
-        agreement = self._host.store.agreement
+        agreement = self.host.store.agreement
         return self._before if agreement.level == 1 else agreement.commands
 
     # What this program can
@@ -180,7 +208,7 @@ class Versions:
         """A table changed; from any thread."""
         self._is_stale = True
         with contextlib.suppress(RuntimeError):  # the loop is closed: nobody asks any more
-            self._loop.call_soon_threadsafe(self.look)
+            self.loop.call_soon_threadsafe(self.look)
 
     def look(self) -> None:
         """Find out what this program can, if its tables have changed."""
@@ -189,9 +217,9 @@ class Versions:
         self._is_stale = False
         offers = self._functions.look()
         if offers != self.mine.offers:
-            self.mine = Program(LEVEL, offers)
+            self.mine = Program(LEVEL, offers, machines=self.machines.examine())
             if len(encode(self.mine)) > DIGESTS_BYTES_MAX:
-                self._host.fail(
+                self.host.fail(
                     f"this program has {len(offers)} write commands of its own, more than nodes "
                     "can tell each other: give them shorter names, or fewer with more words",
                     1,
@@ -204,17 +232,26 @@ class Versions:
     def agreed(self) -> None:
         """Another agreement is in force."""
         self.find_foreign()
+        if self._leads and self.mine.machines:
+            self.loop.call_soon(self._follow_up)
         self._count_databases()
         self._owner.agreement_changed()
 
     def find_foreign(self) -> None:
         """The program changed, or the agreement: is there anything that only others can run?"""
+        machines = self.machines.examine()
+        if machines != self.mine.machines:
+            self.mine = self.mine._replace(machines=machines)
+            self.tell()
+        for conflict in self.machines.conflicts():
+            self._warn(f"{conflict}. Its commands are refused")
         before = bool(self.foreign)
         self.foreign.clear()  # the same object for ever: who applies the log looks at it
         for key, said in self._in_force().items():
             if isinstance(said, Meaning) and self._find(key, said) is None:
                 self.foreign[key] = said
-                if any(said.version == one.version for one in self.mine.offers.get(key, ())):
+                versions = [one.version for one in self.mine.offers.get(key, ())]
+                if said.version in versions and self._fits(key, said):
                     self._warn(
                         f"handler {key!r} has other code than the log was written with, and the "
                         f"same version {said.version}: what the log holds of it is not run by "
@@ -223,9 +260,14 @@ class Versions:
         if before != bool(self.foreign):
             self._owner.update_loading()
 
+    def _fits(self, key: str, said: Meaning) -> bool:
+        """False for the command of a class that does not fit the stored state."""
+        offer = self.mine.machines.get(self.machines.machine_of(key), {}).get(said.version)
+        return offer is None or offer.is_usable or self.host.store.level < MACHINES_LEVEL
+
     def _find(self, key: str, said: Meaning) -> Function | None:
         """What runs a command of the log in the version agreed on."""
-        function = self._functions.find(key, said)
+        function = self._functions.find(key, said) if self._fits(key, said) else None
         if function is None and self.accepts_changes and not self._others:
             function = self._functions.newest(key)
             if function is not None:
@@ -237,8 +279,8 @@ class Versions:
     def members(self, members: Members) -> None:
         """The membership changed."""
         self._cluster = members.cluster or self._cluster
-        now = self._loop.time()
-        nids = {member.nid for member in members.members} - {self._host.nid}
+        now = self.loop.time()
+        nids = {member.nid for member in members.members} - {self.host.nid}
         self._others = {nid: self._others.get(nid, now) for nid in nids}
         self._heard = {nid: heard for nid, heard in self._heard.items() if nid in nids}
         self.tell()
@@ -254,7 +296,7 @@ class Versions:
 
     def shifts(self) -> dict[str, int]:
         """Of the wall clocks of other members that spoke lately; see `clocks`."""
-        now = self._loop.time()
+        now = self.loop.time()
         return {
             nid: program.shift_ms
             for nid, (program, at) in self._heard.items()
@@ -263,7 +305,7 @@ class Versions:
 
     def fills(self) -> dict[str, tuple[Fill, float]]:
         """Of the memory of other members that spoke lately, and when they did; see `memory`."""
-        now = self._loop.time()
+        now = self.loop.time()
         return {
             nid: (program.memory, at)
             for nid, (program, at) in self._heard.items()
@@ -272,12 +314,12 @@ class Versions:
 
     def propose_shift(self, shift_ms: int) -> None:
         """Correct the distance between the log's clock and the members' wall clocks."""
-        agreement = self._host.store.agreement
+        agreement = self.host.store.agreement
         self._offer(agreement, agreement._replace(shift_ms=shift_ms))
 
     def heard(self, nid: str, note: bytes) -> bool:
         """A note of another node came; False when it is about digests."""
-        now = self._loop.time()
+        now = self.loop.time()
         try:
             program = decode(note)
         except ProtocolError as error:
@@ -291,11 +333,11 @@ class Versions:
         self._heard[nid] = (program, now)
         if (LEGACY if before is None else before[0]).memory.is_full != program.memory.is_full:
             self._owner.peer_memory_changed()
-        if before is None or before[0][:2] != program[:2]:
+        if before is None or before[0][:2] != program[:2] or before[0].machines != program.machines:
             if before is None:
                 self.tell()  # it may be new, and wait for the same
             self._compare(nid, program)
-            self.consider()
+            self._follow_up()
         return True
 
     def _heard_digest(self, nid: str, now: float) -> None:
@@ -322,12 +364,12 @@ class Versions:
     def _warn(self, text: str) -> None:
         if text not in self._warned:
             self._warned.add(text)
-            self._host.log_warn(text)
+            self.host.log_warn(text)
 
     def _counted(self) -> tuple[dict[str, Program], Lacking]:
         """The programs of the nodes that count, and the nodes that may still say something."""
-        now, level = self._loop.time(), self._host.store.agreement.level
-        counted = {self._host.nid: self.mine}
+        now, level = self.loop.time(), self.host.store.agreement.level
+        counted = {self.host.nid: self.mine}
         unheard = []
         for nid, since in self._others.items():
             told = self._heard.get(nid)
@@ -344,12 +386,24 @@ class Versions:
         """This node leads and serves, or no longer; the cluster is young: nothing is as it was."""
         self._leads, self._is_young = leads, is_young
         self._keep()
+        if leads and not self._others and self.machines.is_due:
+            # The agreement that the migration needs is proposed last, and so goes in front of it.
+            self.machines.drive(True)
+            self._proposed = (-1, 0.0)
+        self._follow_up()
+
+    def _follow_up(self) -> None:
+        """Propose the migrations and the agreement that are due. Not while an entry is applied."""
+        if not self._leads or self.host.store.level >= MACHINES_LEVEL:
+            self.machines.drive(self._leads)
         self.consider()
 
     def tick(self) -> None:
         """About a second passed."""
+        if self.mine.machines:
+            self.find_foreign()
         self.tell()
-        self.consider()
+        self._follow_up()
         self._count_databases()
 
     def _count_databases(self) -> None:
@@ -357,15 +411,15 @@ class Versions:
 
         Commands that name one must do the same on each of them.
         """
-        store = self._host.store
+        store = self.host.store
         is_news = store.databases.count != self.databases
         if self._leads and is_news and store.level >= DATABASES_LEVEL:
             self._owner.write_ahead([COUNT, self.databases])
 
     def consider(self) -> None:
         """Where this node leads: propose what follows from what the nodes can, if that is news."""
-        now = self._loop.time()
-        agreement = self._host.store.agreement
+        now = self.loop.time()
+        agreement = self.host.store.agreement
         if not self._leads or (self._proposed[0] == agreement.index and now < self._proposed[1]):
             return
         changed = self._next(agreement)
@@ -374,9 +428,10 @@ class Versions:
 
     def _next(self, agreement: Agreement) -> Agreement | None:
         """What should be agreed on; None when that is so already."""
-        counted, unheard = self._counted()
-        commands = agree(agreement.commands, counted, unheard, self._host.nid)
+        commands = self._agree(agreement.level)
         wanted = LEVEL if self._is_young else self._asked_level
+        if self.machines.is_due or self.host.store.databases.enter(MACHINES).data:
+            wanted = max(wanted, MACHINES_LEVEL)
         apart = any(not isinstance(said, Meaning) for said in commands.values()) or any(
             not can(self.mine.offers.get(key, ())[:1], said) for key, said in self._before.items()
         )
@@ -387,7 +442,24 @@ class Versions:
         level = max(filter(self._is_known, higher), default=agreement.level)
         if level == 1 or (level == agreement.level and commands == agreement.commands):
             return None
-        return agreement._replace(level=level, commands=commands)
+        return agreement._replace(level=level, commands=self._agree(level))
+
+    def _agree(self, level: int, machine: str = "", version: int = 0) -> Commands:
+        """What commands should mean at a level, supposing that `machine` has `version`."""
+        counted, unheard = self._counted()
+        named = {name for one in counted.values() for name in one.machines}
+        versions = {name: self.machines.stored_version(name) for name in named}
+        if machine:
+            versions[machine] = version
+        keys = {key for one in counted.values() for key in one.offers}
+        stored = {key: versions[name] for key in keys if (name := self._machine_of(key)) in named}
+        is_exact = level >= MACHINES_LEVEL
+        programs = {nid: fitting(one, stored, is_exact) for nid, one in counted.items()}
+        return agree(self.host.store.agreement.commands, programs, unheard, self.host.nid)
+
+    def _machine_of(self, key: str) -> str:
+        """The machine of a write command; judged by its name if only other nodes have it."""
+        return self.machines.machine_of(key) if key in self.mine.offers else key.rpartition(".")[0]
 
     def _is_known(self, level: int) -> bool:
         """Whether every member is known to know that level, also those that are away."""
@@ -399,15 +471,52 @@ class Versions:
         return [nid for nid in self._others if self._heard.get(nid, unknown)[0].level < level]
 
     def _offer(self, agreement: Agreement, changed: Agreement) -> None:
-        self._proposed = (agreement.index, self._loop.time() + AGAIN_SECONDS)
+        self._proposed = (agreement.index, self.loop.time() + AGAIN_SECONDS)
         self._owner.write_ahead([AGREE, agreement.index, changed.encode()])
+
+    # For migrations; see `upgrading.Cluster`
+
+    def machine_notes(self) -> Mapping[str, Note]:
+        counted, unheard = self._counted()
+        return {nid: counted.get(nid, LEGACY).machines for nid in (*counted, *unheard)}
+
+    def meanings(self, machine: str, version: int) -> dict[str, Any]:
+        commands = self._agree(MACHINES_LEVEL, machine, version)
+        keys = sorted({*commands, *self.host.store.agreement.commands, *self.mine.offers})
+        return {key: [*commands.get(key, ())] for key in keys if self._machine_of(key) == machine}
+
+    def propose(self, words: list[Any]) -> None:
+        self._owner.write_ahead(words)
+
+    def save(self, saved: Future, path: str) -> bool:
+        return self._owner.save_copy(saved, path)
+
+    def switched(self) -> None:
+        self._owner.update_serving()
+
+    def overview(self) -> dict[str, Any]:
+        agreement = self.host.store.agreement
+        levels = {
+            nid: self._heard[nid][0].level if nid in self._heard else 0 for nid in self._others
+        }
+        commands = agreement.commands.items()
+        return {
+            "level": agreement.level,
+            "nodes": dict(sorted({**levels, self.host.nid: LEVEL}.items())),
+            "handlers": {
+                key: said.version
+                for key, said in commands
+                if isinstance(said, Meaning) and not self.machines.machine_of(key)
+            },
+            "refused": {key: [*said] for key, said in commands if not isinstance(said, Meaning)},
+        }
 
     # What a command means
 
     def dispatch(self, offset: int, name: str, function: Function) -> Function | RaftException:
         """For a write that is called now: the function that the log will run, or why it may not."""
         self.look()  # first: what follows from a changed table comes in front of this command
-        agreement = self._host.store.agreement
+        agreement = self.host.store.agreement
         level = marks_of(function).level
         if agreement.level == 1 and level_of(name) == level == 1:
             return function
@@ -425,13 +534,32 @@ class Versions:
             if changed is not None and isinstance(now, Meaning):
                 self._offer(agreement, changed)
                 said = now
+        if not self._others and self.machines.machine_of(key) and self.machines.is_due:
+            return function  # the migration goes into the log first, or the log refuses this
         if isinstance(said, Meaning):
-            return self._functions.find(key, said) or refusal(name, [self._host.nid])
-        return refusal(name, said or self._without(key))
+            error = self.machines.refusal(key, said.version) if agreement.level > 1 else None
+            return error or self._functions.find(key, said) or refusal(name, [self.host.nid])
+        return self._refusal(key, name, said or self._without(key))
+
+    def _refusal(self, key: str, name: str, nids: Iterable[str]) -> RaftException:
+        """The error for a write that is not agreed on, because of the state or of these nodes."""
+        error, machine = self.machines.refusal(key), self.machines.machine_of(key)
+        version = self.machines.stored_version(machine) if machine else 0
+        for nid in nids if version and error is None else ():
+            known = self._heard.get(nid, (LEGACY,))[0].machines.get(machine, {})
+            if known and not (version in known and known[version].is_usable):
+                what = (
+                    "does not fit its data" if version in known else f"knows {str([*known])[1:-1]}"
+                )
+                return TryAgain(
+                    f"'{name}' was not executed: {machine} has version {version}; the program on "
+                    f"node {nid} {what}"
+                )
+        return error or refusal(name, nids)
 
     def need(self, level: int, name: str) -> RaftException | None:
         """Let the log come to this level in front of a command; or why that may not be yet."""
-        agreement = self._host.store.agreement
+        agreement = self.host.store.agreement
         if level <= agreement.level:
             return None
         error = self._ask(level, name)
@@ -442,9 +570,9 @@ class Versions:
 
     def _ask(self, level: int, name: str) -> RaftException | None:
         """Let the next agreement have this level, since a command wants it; or why it may not."""
-        older = self._older(level)
-        if older:
-            return needs_upgrade(name, older)
+        unknown = sorted(self._older(level))
+        if unknown:
+            return needs_upgrade(name, [nid for nid in unknown if nid in self._heard], unknown)
         self._asked_level = max(self._asked_level, level)
         return None
 
@@ -467,16 +595,17 @@ class Versions:
 
         None where this node has none, though others may.
         """
-        agreement = self._host.store.agreement
+        agreement = self.host.store.agreement
         if offset == SYSTEM_OFFSET:
-            return SYSTEM.get(name)
+            return self._step(name) if name.startswith(MIGRATE) else SYSTEM.get(name)
         if agreement.level == 1:
             before = self._before.get(key_of(offset, name.lower()))
             return own if before is None else self._find(key_of(offset, name.lower()), before)
         low = name.lower()
         key = key_of(offset, low)
         said = agreement.commands.get(key)
-        if isinstance(said, Meaning):
+        is_early = not offset and key != low and agreement.level < MACHINES_LEVEL
+        if isinstance(said, Meaning) and not is_early:
             self.used[key] = said.version
             return self._find(key, said)
         ours = OURS.get(low)
@@ -489,9 +618,23 @@ class Versions:
             return ours.function
 
         def refused(node: Any, words: Any) -> None:
-            raise refusal(low, said or ())
+            if is_early or isinstance(said, Meaning):
+                raise early_pin(agreement, low)
+            # The text may differ between nodes, but not the class: RAFT.ONCE acts on it.
+            raise TryAgain(str(self._refusal(key, low, said or ())))
 
         return refused
+
+    def _step(self, name: str) -> Function:
+        """The handler for a step of a migration. Raises Unable."""
+        function = self.machines.step(name, self.accepts_changes and not self._others)
+        _, machine, version, *_ = *name.split(), "", "0"
+        if function is None:
+            meaning = Meaning(int(version), 0, True)
+            raise Unable(self.host.store.version, f"machine {machine!r}", meaning, is_begun=True)
+        if machine:
+            self.used[f"{machine}.{MIGRATE}"] = int(version)
+        return function
 
     def is_settling(self, is_young: bool) -> bool:
         """Whether commands of this program may be refused now that can be used in a moment.
@@ -501,16 +644,19 @@ class Versions:
         """
         if not self.mine.offers:
             return False
-        agreement = self._host.store.agreement
+        if self.machines.is_due:
+            return True
+        agreement = self.host.store.agreement
         unheard = set(self._counted()[1])
         if agreement.level == 1:
             return is_young and unheard.issuperset(self._older(AGREEMENT_LEVEL))
-        known = [agreement.commands.get(key, ()) for key in self.mine.offers]
+        keys = [key for key in self.mine.offers if self.machines.refusal(key) is None]
+        known = [agreement.commands.get(key, ()) for key in keys]
         return any(not isinstance(said, Meaning) and unheard.issuperset(said) for said in known)
 
     def facts(self) -> dict[str, Any]:
         """What INFO shows."""
-        agreement = self._host.store.agreement
+        agreement = self.host.store.agreement
         refused = [
             name for name, said in agreement.commands.items() if not isinstance(said, Meaning)
         ]

@@ -64,7 +64,7 @@ _ADMIN: Final = "admin dangerous"
 _OTHERS: Final = {
     **each("add_node bgsave checkpoint debug del_node getlog lastsave monitor", _ADMIN),
     **each("raft raft.as raft.as_ro raft.backup raft.shutdown role save sentinel", _ADMIN),
-    **each("bgrewriteaof raft.upgrade shutdown", _ADMIN),
+    **each("bgrewriteaof raft.upgrade raft.versions shutdown", _ADMIN),
     **each("command raft.clock raft.end raft.once readonly readwrite wait", "connection"),
     **each("acl client cluster config function memory object pubsub script time", ""),
     **each("module xgroup xinfo", ""),

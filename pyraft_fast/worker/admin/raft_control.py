@@ -106,6 +106,14 @@ def do_upgrade(node: Any, words: Words) -> int:
 
 
 @COMMANDS.local(
+    "RAFT.VERSIONS", "0.1.0", "The versions that the cluster and its nodes have.", group="cluster"
+)
+def do_versions(node: Any, words: Words) -> Any:
+    alone(words)
+    return node.machines.versions.report()
+
+
+@COMMANDS.local(
     "RAFT.BACKUP [name offset]",
     "0.1.0",
     "Starts a backup, or returns a piece of one.",

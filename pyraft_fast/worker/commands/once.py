@@ -34,7 +34,9 @@ from pyraft_fast.errors import (
 )
 from pyraft_fast.limits import ANSWER_BYTES_MAX, ANSWERS_BYTES_MAX, MIB, SESSIONS_MAX
 from pyraft_fast.protocol.replies import Status
+from pyraft_fast.worker.data.agreement import MACHINES_LEVEL, unpinned
 from pyraft_fast.worker.records import OURS, WRITE, Commands
+from pyraft_fast.worker.upgrading import early_pin
 from pyraft_fast.worker.waiting import Wait
 from pyraft_fast.worker.words import Words, arity_error, integer, positive
 
@@ -142,7 +144,9 @@ class Once:
         known = self._known.get(word)
         if known is not None:
             return known
-        name = str(word).lower()
+        name = unpinned(str(word).lower())
+        if agreement.level < MACHINES_LEVEL and name != str(word).lower():
+            raise early_pin(agreement, str(word).lower())
         ours = OURS.get(name)
         if name in agreement.commands:  # of the program
             limits = 0, sys.maxsize

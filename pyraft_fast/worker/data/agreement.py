@@ -17,6 +17,7 @@ Level 1 knows no agreement: there every node runs what its own table says.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -29,6 +30,9 @@ LEVEL: Final = 3  # the newest that this release knows
 SYSTEM_OFFSET: Final = 1
 # What release 02851c3 says when it meets one: "no handler 'this needs a newer release: agree'".
 AGREE: Final = "this needs a newer release: agree"
+MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine
+MACHINES_LEVEL: Final = 3  # the first level with that store, and with pinned names
+_PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}")
 
 
 class Meaning(NamedTuple):
@@ -85,6 +89,12 @@ def read_value(value: list[Any]) -> Meaning | Lacking:
     return Meaning(int(version), int(code), bool(stated))
 
 
+def unpinned(name: str) -> str:
+    """Strip the version that a machine's caller expects: orders.add@2 becomes orders.add."""
+    found = _PINNED.fullmatch(name) if "@" in name else None
+    return name if found is None else found[1]
+
+
 def key_of(offset: int, name: str) -> str:
     """Under which name the agreement has a command: those of extra workers have their offset."""
-    return f"{offset}:{name}" if offset else name
+    return f"{offset}:{name}" if offset else unpinned(name)

@@ -1,0 +1,63 @@
+"""The catalog: a replicated store that holds the version and schema of each machine's state."""
+
+from __future__ import annotations
+
+import zlib
+from typing import Any
+
+import msgspec
+
+from pyraft_fast.machines.shape import VERSION
+from pyraft_fast.machines.versions.schema import Schema
+from pyraft_fast.worker.data.agreement import MACHINES
+from pyraft_fast.worker.data.databases import Databases
+from pyraft_fast.worker.data.store import Store
+
+
+class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What the catalog says about one machine."""
+
+    version: int = 0
+    schema: Schema = {}
+    serial: int = 0  # counts changes; a step takes effect only at the serial it was made for
+    converting: dict[str, int] = {}  # tables that are being converted, with their cursors
+    is_frozen: bool = False  # writes are refused while the leader runs `migrate`
+    spare: list[str] = []  # stores that hold no live data and are to be emptied
+    needs: dict[str, int] = {}  # the versions of other machines that this version came with
+    backup: str = ""  # where the snapshot from before the last migration is
+    problem: str = ""  # why the last step failed
+
+    def but(self, **changes: Any) -> Entry:
+        """A copy with some fields changed."""
+        return msgspec.structs.replace(self, **changes)
+
+    def encode(self) -> bytes:
+        """For the store and for log entries."""
+        return msgspec.json.encode(self, order="deterministic")
+
+
+def decode(data: bytes | None) -> Entry:
+    """What `encode` wrote; an empty entry for None."""
+    return Entry() if data is None else msgspec.json.decode(data, type=Entry)
+
+
+def checksum(value: Any) -> int:
+    """A number for plain data that is the same in every process."""
+    return zlib.crc32(msgspec.json.encode(value, order="deterministic"))
+
+
+def entry_of(databases: Databases, machine: str) -> Entry:
+    """The entry of a machine."""
+    return decode(databases.enter(MACHINES).data.get(machine))
+
+
+def stores_of(databases: Databases, machine: str) -> list[Store]:
+    """The stores with a machine's fields and tables, whichever class wrote them."""
+    titled = ((str(store.number), store) for store in databases.others())
+    return [store for title, store in titled if title.split(".")[0] == machine and "@" not in title]
+
+
+def stored_version(databases: Databases, machine: str) -> int:
+    """The version of a machine's state, with or without an entry; 0 if it has no state yet."""
+    stated = entry_of(databases, machine).version or databases.enter(machine).data.get(VERSION)
+    return stated or int(any(store.data for store in stores_of(databases, machine)))

@@ -1,0 +1,95 @@
+"""Converts the items of a table to a new type while commands go on using them.
+
+Log entries move a cursor through the CRC-32 values of the items' names, and convert the items it
+passes in place. So items keep their position and expiry. An item beyond the cursor is converted on
+the fly when a command fetches it. If a command writes it, its name goes into the store `ahead`, so
+that it is not converted twice.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
+
+from pyraft_fast._elements import HashOrder
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines.forms import Form, explained
+from pyraft_fast.machines.shape import Step
+from pyraft_fast.machines.state import StoredDict
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.upgrading import MIGRATE
+
+END: Final = 1 << 32  # the cursor of a finished conversion
+READ_NAMES: Final = 1 << 14  # hashed at a time: a few milliseconds
+PAGE_NAMES: Final = 128
+
+
+def converted(step: Step, form: Form, stored: Any, title: str, name: str) -> Any:
+    """What is stored in place of an old value. Raises CommandError."""
+    try:
+        return form.keep(step.function(step.old.fetch(stored)))
+    except MemoryError:
+        raise
+    except Exception as error:
+        raise CommandError(
+            f"{step.function.__name__} cannot convert {title}[{name!r}]: "
+            f"{type(error).__name__}: {explained(error)}"
+        ) from None
+
+
+def _hash(name: str) -> int:
+    return zlib.crc32(name.encode("utf-8", "surrogateescape"))
+
+
+class Conversion:
+    """The conversion of one table."""
+
+    def __init__(self, table: StoredDict, step: Step) -> None:
+        self.cursor = 0
+        self._table = table
+        self._step = step
+        self._databases = table.work.databases
+        self._ahead = self._databases.enter(f"{table.title}@ahead")
+        self._order = HashOrder()
+
+    def current(self, name: str, stored: Any) -> Any:
+        """A stored value as the new version stores it."""
+        if _hash(name) < self.cursor or name in self._ahead.data:
+            return stored
+        return converted(self._step, self._table.form, stored, self._table.title, name)
+
+    def written(self, names: Iterable[str]) -> None:
+        """A command of the new version has written these items."""
+        new = {name: True for name in names if _hash(name) >= self.cursor}
+        self._databases.change(self._ahead.number, MIGRATE, lambda store: store.data.update(new))
+
+    def prepare(self) -> bool:
+        """A chore: hash some more names. Returns whether any are left."""
+        return not self._order.read(self._table.data, READ_NAMES)
+
+    def values(self, cursor: int) -> dict[str, Any]:
+        """The converted items up to `cursor`. Raises CommandError."""
+        data = self._table.data
+        return {name: self.current(name, data[name]) for name in sorted(self._names(cursor))}
+
+    def advance(self, cursor: int) -> None:
+        """Convert the items up to `cursor`. Raises CommandError, and changes nothing then."""
+        data, values = self._table.data, self.values(cursor)
+
+        def put(store: Store) -> None:
+            for name, stored in values.items():
+                data.keep(name, stored)
+
+        self._databases.change(self._table.title, MIGRATE, put)
+        self.cursor = max(self.cursor, cursor)
+        if cursor == END:
+            self._databases.change(self._ahead.number, MIGRATE, Store.flush)
+
+    def _names(self, end: int) -> Iterator[str]:
+        start, data = self.cursor, self._table.data
+        while data and start < end:
+            page = None if self.prepare() else self._order.page(data, start, PAGE_NAMES)
+            if page is not None:
+                start, names = page[0] or END, page[1]
+                yield from names if start <= end else (one for one in names if _hash(one) < end)

@@ -1,0 +1,100 @@
+"""Runs a function on a copy of the node's memory, in a child process."""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import os
+import signal
+import tempfile
+import threading
+import time
+import warnings
+from collections.abc import Callable, Iterable, Iterator
+from typing import IO, Any, Final, NoReturn
+
+from pyraft_fast._entry import packb, unpackb
+from pyraft_fast.errors import CommandError, StorageError
+
+SECONDS_MAX: Final = 3600
+NICENESS: Final = 5
+LENGTH_BYTES: Final = 4
+
+
+class Forked:
+    """A child that writes what `function` yields to a nameless file in `folder`."""
+
+    def __init__(self, function: Callable[[], Iterable[Any]], folder: str) -> None:
+        self._file = tempfile.TemporaryFile(dir=folder or ".")  # noqa: SIM115 - see `close`
+        parent = os.getpid()
+        with warnings.catch_warnings():  # about threads: the child takes none of their locks
+            warnings.simplefilter("ignore", DeprecationWarning)
+            self._pid = os.fork()
+        if not self._pid:
+            _run(function, self._file, parent)
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the child is still at work."""
+        with contextlib.suppress(ChildProcessError):  # the program may reap children itself
+            if self._pid and not os.waitpid(self._pid, os.WNOHANG)[0]:
+                return True
+        self._pid = 0
+        return False
+
+    def results(self) -> Iterator[Any]:
+        """What the function yielded. Raises its CommandError, or StorageError if the child died."""
+        self._file.seek(0)
+        while length := int.from_bytes(self._file.read(LENGTH_BYTES), "big"):
+            data = self._file.read(length)
+            if len(data) < length:
+                break
+            kind, value = unpackb(data)
+            if kind == "error":
+                raise CommandError(value)
+            if kind == "end":
+                return
+            yield value
+        raise StorageError("its process ended early, probably for lack of memory or disk space")
+
+    def close(self) -> None:
+        """End the child and free the file."""
+        if self.is_running:
+            with contextlib.suppress(ProcessLookupError, ChildProcessError):
+                os.kill(self._pid, signal.SIGKILL)
+                os.waitpid(self._pid, 0)
+        self._file.close()
+
+
+def _run(function: Callable[[], Iterable[Any]], file: IO[bytes], parent: int) -> NoReturn:
+    def put(kind: str, value: Any) -> None:
+        data = packb([kind, value])
+        file.write(len(data).to_bytes(LENGTH_BYTES, "big") + data)
+
+    try:
+        gc.disable()  # a collection would copy every page that it marks
+        os.nice(NICENESS)
+        signal.set_wakeup_fd(-1)
+        for number in map(int, os.listdir("/proc/self/fd")):
+            if number > 2 and number != file.fileno():
+                with contextlib.suppress(OSError):
+                    os.close(number)
+        threading.Thread(target=_watch, args=(parent,), daemon=True).start()
+        try:
+            for value in function():
+                put("value", value)
+            put("end", None)
+        except CommandError as error:
+            put("error", str(error))
+        file.flush()
+    finally:
+        os._exit(0)
+
+
+def _watch(parent: int) -> NoReturn:
+    """End the child when its parent is gone or its time is up."""
+    for _ in range(SECONDS_MAX):
+        if os.getppid() != parent:
+            break
+        time.sleep(1)
+    os._exit(1)

@@ -1,0 +1,267 @@
+"""The classes that a program has for one machine, and which of them may touch its state."""
+
+from __future__ import annotations
+
+import ast
+from functools import cached_property
+
+from pyraft_fast.errors import CommandError, ConfigError, RaftException, TryAgain
+from pyraft_fast.machines.machine import Machine
+from pyraft_fast.machines.shape import VERSION, Method, shape_of
+from pyraft_fast.machines.state import StoredDict, Work
+from pyraft_fast.machines.versions import catalog
+from pyraft_fast.machines.versions.conversion import Conversion
+from pyraft_fast.machines.versions.schema import TABLE, Schema, losses, schema_of
+from pyraft_fast.worker.data.agreement import MACHINES, MACHINES_LEVEL, Meaning
+from pyraft_fast.worker.fingerprint import fingerprint, module_tree
+from pyraft_fast.worker.upgrading import MIGRATE
+
+
+def classes_of(kind: type[Machine]) -> dict[int, type[Machine]]:
+    """A class, its earlier classes and theirs, by version. Raises ConfigError."""
+    version, found = kind.machine_version or 1, {}
+    for one in kind.machine_earlier:
+        if getattr(one, "machine_name", None) != kind.machine_name:
+            raise ConfigError(
+                f"{kind.__name__}: its earlier class {one!r} must be a machine of the same name; "
+                f"give it name={kind.machine_name!r}"
+            )
+        if (one.machine_version or 1) >= version:
+            raise ConfigError(f"{kind.__name__} needs a higher version than {one.__name__}")
+        found.update(classes_of(one))
+    found.update((one.machine_version or 1, one) for one in (*kind.machine_earlier, kind))
+    return dict(sorted(found.items()))
+
+
+class Release:
+    """One version of a machine on one node."""
+
+    def __init__(self, machine: Machine) -> None:
+        self.machine = machine
+        self.shape = shape_of(type(machine))
+        self.version = self.shape.version
+        self.methods = {method.name: method for method in self.shape.methods.values()}
+        self.tables: dict[str, StoredDict] = {
+            name: vars(machine)[name] for name in self.shape.tables
+        }
+        self.has_migrate = self.shape.kind.migrate is not Machine.migrate
+        self.level = MACHINES_LEVEL if self.shape.needs_exact else 1
+
+    @cached_property
+    def schema(self) -> Schema:
+        """What this class stores."""
+        return schema_of(self.shape)
+
+    @cached_property
+    def step_name(self) -> str:
+        """The name of the log entries that run this class's migration.
+
+        It stays the same when the class is renamed or moved, but not when it loses a converter.
+        """
+        kind = self.shape.kind
+        sources = {name: step.source for name, step in self.shape.steps.items()}
+        outline = catalog.checksum([self.schema, sources, kind.machine_drops, self.has_migrate])
+        return f"{MIGRATE} {kind.machine_name} {self.version} {outline:08x}"
+
+    @cached_property
+    def code(self) -> int:
+        """Stands for the schema and the code of the migration."""
+        codes = [fingerprint(step.function) for step in self.shape.steps.values()]
+        codes += [fingerprint(self.shape.kind.migrate)] if self.has_migrate else []
+        return catalog.checksum([self.step_name, codes])
+
+    @cached_property
+    def may_call_others(self) -> bool:
+        """Whether `self.other` may be used, judging by the modules that define the class."""
+        bases = [one for one in self.shape.kind.__mro__ if issubclass(one, Machine)]
+        trees = [module_tree(one.__module__) for one in bases if one is not Machine]
+        return any(
+            tree is None or any(getattr(node, "attr", "") == "other" for node in ast.walk(tree))
+            for tree in trees
+        )
+
+
+class Lineage:
+    """All versions of one machine on one node."""
+
+    def __init__(self, work: Work, machines: list[Machine]) -> None:
+        self.work = work
+        self.releases = {release.version: release for release in map(Release, machines)}
+        self.newest = self.releases[max(self.releases)]
+        self.name = self.newest.machine.machine_name
+        self.version_key = ("version", self.name)  # wakes callers who wait for a migration
+        self.conflict = ""  # why this program cannot use the state; see `examine`
+        self._catalog = work.databases.enter(MACHINES).data
+        self._fields = work.databases.enter(self.name).data
+        self._stored: bytes | None = None
+        self._entry = catalog.Entry()
+
+    # The state
+
+    @property
+    def entry(self) -> catalog.Entry:
+        """The machine's entry in the catalog."""
+        if self._catalog.get(self.name) is not self._stored:
+            self.follow_catalog()
+        return self._entry
+
+    def follow_catalog(self) -> None:
+        """Set up the conversions that the catalog names, and end all others."""
+        self._stored = self._catalog.get(self.name)
+        entry = self._entry = catalog.decode(self._stored)
+        for release in self.releases.values():
+            for name in release.shape.steps.keys() & release.tables.keys():
+                table = release.tables[name]
+                if release.version != entry.version or name not in entry.converting:
+                    table.conversion = None
+                    continue
+                table.conversion = table.conversion or Conversion(table, release.shape.steps[name])
+                table.conversion.cursor = entry.converting[name]
+                table.store.chores.add(table.conversion.prepare)
+
+    def stop_views(self) -> None:
+        """The contents of the tables are being replaced."""
+        for release in self.releases.values():
+            for table in release.tables.values():
+                for view in table.views:
+                    view.stop()
+
+    def start_views(self) -> None:
+        """Build the indexes of the class that is in charge."""
+        release = self.releases.get(self.entry.version)
+        for table in release.tables.values() if release and not self.conflict else ():
+            for view in table.views:
+                if view.table is table:
+                    view.start()
+
+    @property
+    def version(self) -> int:
+        """The version of the state; 0 if there is no state yet."""
+        stated = self.entry.version or self._fields.get(VERSION)
+        if stated or self._fields or any(table.data for table in self.newest.tables.values()):
+            return stated or 1
+        return catalog.stored_version(self.work.databases, self.name)
+
+    @property
+    def active(self) -> int:
+        """The version whose commands run now."""
+        if self.newest.version == 1:
+            return self.entry.version or self._fields.get(VERSION) or 1
+        version, store = self.version, self.work.store
+        if version < self.newest.version and (not version or store.level < MACHINES_LEVEL):
+            names = (name for one in self.releases.values() for name in one.methods)
+            agreed = map(store.agreement.commands.get, names)
+            version = max([version, *(one.version for one in agreed if isinstance(one, Meaning))])
+        return version or self.newest.version
+
+    @property
+    def next(self) -> Release | None:
+        """The class that the next migration leads to."""
+        version = self.version
+        return next((one for one in self.releases.values() if 0 < version < one.version), None)
+
+    @property
+    def schema(self) -> Schema:
+        """What the state was stored with, as far as that is known."""
+        release = self.releases.get(self.version)
+        return self.entry.schema or (release.schema if release else {})
+
+    def holds(self, field: str) -> bool:
+        """Whether anything is stored for a field of the schema."""
+        if TABLE in self.schema[field]:
+            return bool(self.work.databases.enter(f"{self.name}.{field}").data)
+        return field in self._fields
+
+    def examine(self) -> None:
+        """Compare the program with the state, and set `conflict`."""
+        version, entry = self.version, self.entry
+        release = self.releases.get(version)
+        self.conflict = self._unknown(version) if version and release is None else ""
+        if release is None:
+            return
+        found = [f"{name} is still being converted" for name in entry.converting
+                 if name not in release.shape.steps]  # fmt: skip
+        # Nodes trust a stated version, so they would run a grown class next to the old one.
+        may_grow = not release.shape.kind.machine_version
+        for name, stored in entry.schema.items():
+            if self.holds(name) or (name in release.schema and not may_grow):
+                found += losses(name, stored, release.schema.get(name), may_grow)
+        if found:
+            self.conflict = (
+                f"{self.name} was stored with other fields than this program's version {version} "
+                f"has: {'; '.join(found[:3])}. Undo the change, or make it version {version + 1} "
+                "with a migration"
+            )
+
+    def _unknown(self, version: int) -> str:
+        known = ", ".join(map(str, self.releases))
+        return f"{self.name} has version {version}; this program knows {known}"
+
+    # Commands
+
+    def refusal(self, name: str, version: int = 0) -> RaftException | None:
+        """Why this node cannot run a command now, in `version` if one is given."""
+        active = self.active
+        if self.conflict and (active == self.version or active not in self.releases):
+            return TryAgain(f"'{name}' was not executed: {self.conflict}")
+        if active not in self.releases:
+            return TryAgain(f"'{name}' was not executed: {self._unknown(active)}")
+        if name not in self.releases[active].methods:
+            having = [one.version for one in self.releases.values() if name in one.methods]
+            return self.mismatch(name, having[-1], active)
+        return self.mismatch(name, version, active) if 0 < version < active else None
+
+    def mismatch(self, name: str, wanted: int, active: int) -> RaftException:
+        """The error for a call that belongs to another version than the state."""
+        text = f"'{name}' of version {wanted} was not executed: {self.name} has version {active}"
+        if wanted < active:
+            return CommandError(f"{text}; upgrade the caller")
+        reason = self.entry.problem or "it is migrated once all nodes have the new version"
+        return TryAgain(f"{text}; {reason}")
+
+    def admit(self, release: Release, method: Method, called: str) -> bool:
+        """Raise unless a call may run `method` now; see `Run`.
+
+        For a write the verdict depends on replicated data alone, so all nodes reach the same one.
+        """
+        if self.work.is_exact:
+            version = self.version or release.version
+            if version != release.version:
+                raise self.mismatch(method.name, release.version, version)
+            if method.is_write:
+                self.check_writable(method.name)
+        elif release.level > 1:
+            raise TryAgain(f"'{method.name}' was not executed: not all nodes are upgraded yet")
+        if "@" in called:
+            wanted = int(called.partition("@")[2])
+            if not method.since <= wanted <= release.version:
+                raise self.mismatch(method.name, wanted, release.version)
+        return self.stamp(release)
+
+    def check_writable(self, name: str) -> None:
+        """Raise TryAgain while the leader migrates a copy of the state."""
+        if self.entry.is_frozen:
+            raise TryAgain(
+                f"'{name}' was not executed: {self.name} is read-only while it is migrated from "
+                f"version {self.entry.version}"
+            )
+
+    def stamp(self, release: Release) -> bool:
+        """Note the version among the fields of a machine that has no catalog entry.
+
+        Below agreement level 3 this also runs `migrate` as part of the command, as release 147e794
+        does. Returns whether anything changed.
+        """
+        machine = release.machine
+        fields, now = machine._fields, machine.machine_version
+        if not now or (self.work.is_exact and self.entry.version):
+            return False
+        before = fields.before(VERSION)
+        if before is None:
+            before = 1 if any(part.data for part in (fields, *release.tables.values())) else now
+        elif before == now:
+            return False
+        if before < now:
+            machine.migrate(before)
+        fields.assign(VERSION, now)
+        return True

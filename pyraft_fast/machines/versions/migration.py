@@ -1,0 +1,186 @@
+"""Carries the state of a machine over to its next version: for the log, or as a rehearsal."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError
+from pyraft_fast.limits import KIB, MIB
+from pyraft_fast.machines.shape import VERSION
+from pyraft_fast.machines.state import TooManyItems
+from pyraft_fast.machines.versions.catalog import stores_of
+from pyraft_fast.machines.versions.conversion import Conversion, converted
+from pyraft_fast.machines.versions.lineage import Lineage, Release
+from pyraft_fast.machines.versions.schema import TABLE, Type, describe, losses
+from pyraft_fast.worker.data.databases import Databases
+from pyraft_fast.worker.upgrading import MIGRATE
+
+ITEMS_MAX: Final = 2000  # that one log entry migrates, loads or deletes
+SMALL_BYTES_MAX: Final = MIB
+CHUNK_BYTES: Final = 128 * KIB
+
+
+def swap(databases: Databases, one: str, other: str) -> None:
+    """Exchange the contents of two stores in constant time."""
+    databases.change(one, MIGRATE, lambda store: databases.change(other, MIGRATE, store.exchange))
+
+
+def _size(stored: Any) -> int:
+    return len(stored) if isinstance(stored, str | bytes) else 8
+
+
+class Migration:
+    """The step from the stored version to `release`. Failures raise CommandError."""
+
+    def __init__(self, lineage: Lineage, release: Release) -> None:
+        self._lineage = lineage
+        self._work = lineage.work
+        self._steps = release.shape.steps
+        self._drops = release.shape.kind.machine_drops
+        self._schema = lineage.schema
+        self.release = release
+        self.source = lineage.version
+        self.converting = sorted(self._steps.keys() & release.tables.keys())
+        self.dropped = [self._title(name) for name in self._drops]
+
+    def _title(self, field: str) -> str:
+        return f"{self._lineage.name}.{field}"
+
+    @property
+    def is_small(self) -> bool:
+        """Whether the whole migration fits into one log entry."""
+        tables = [store.data for store in stores_of(self._work.databases, self._lineage.name)]
+        if sum(map(len, tables)) > ITEMS_MAX:
+            return False
+        return sum(_size(one) for data in tables for _, one in data.pairs()) <= SMALL_BYTES_MAX
+
+    def rehearse(self, items_max: int = ITEMS_MAX) -> bool:
+        """Try it without changing anything; False if `migrate` is too large for one entry."""
+        self._check_plan()
+        for name in self.converting:
+            step, form = self._steps[name], self.release.tables[name].form
+            title = self._title(step.source)
+            for key, stored in self._work.databases.enter(title).data.pairs():
+                converted(step, form, stored, title, key)
+        try:
+            self.run(items_max, commits=False)
+        except TooManyItems:
+            return False
+        return True
+
+    def _check_plan(self) -> None:
+        if self.source != self.release.version - 1 and self.source not in (
+            one.machine_version or 1 for one in self.release.shape.kind.machine_earlier
+        ):
+            raise CommandError(
+                f"this program lacks version {self.release.version - 1}; deploy that first, or "
+                "name the class of the stored version in earlier=[...]"
+            )
+        for name, step in self._steps.items() if self._schema else ():
+            if step.source not in self._schema:
+                raise CommandError(f"version {self.source} has no field {step.source!r} to convert")
+            if step.source != name and name in self._schema and self._lineage.holds(name):
+                raise CommandError(f"converting {step.source} would overwrite the data in {name}")
+            taken: Type = describe(step.old.codec)
+            if name in self.converting:
+                taken = {TABLE: {**self.release.schema[name][TABLE], "[]": taken}}
+            for loss in losses(step.source, self._schema[step.source], taken):
+                raise CommandError(f"{step.function.__name__} does not fit the data: {loss}")
+
+    def run(self, items_max: int, commits: bool = True, is_alone: bool = False) -> None:
+        """Rename tables, convert single values and call `migrate`, all or nothing.
+
+        The items of tables are left to their conversions. Raises TooManyItems beyond `items_max`,
+        unless that is 0. With `is_alone`, other machines must stay unchanged.
+        """
+        work, is_done = self._work, False
+        self._rename()
+        for name in self.converting:
+            table = self.release.tables[name]
+            table.conversion = Conversion(table, self._steps[name])
+        work.begin(f"{self._lineage.name}.migrate", True, False)
+        work.is_exact, work.walk_max = True, items_max
+        try:
+            self._change()
+            if 0 < 3 * items_max < sum(len(part.changes) for part in work.parts):
+                raise TooManyItems
+            own = self.release.machine._fields.key
+            if is_alone and any(part.changes and part.key != own for part in work.parts):
+                raise CommandError("`migrate` cannot walk a large table and change other machines")
+            if is_alone or not commits:
+                self._check_losses()
+            if commits:
+                work.commit()
+                is_done = True
+        finally:
+            work.end()
+            work.walk_max = 0
+            if not is_done:
+                self._rename()
+                self._lineage.follow_catalog()
+
+    def _rename(self) -> None:
+        """Move renamed tables to their new stores, or back again."""
+        self._lineage.stop_views()
+        for name in self.converting:
+            if self._steps[name].source != name:
+                swap(self._work.databases, self._title(name), self._title(self._steps[name].source))
+
+    def _change(self) -> None:
+        machine = self.release.machine
+        fields = machine._fields
+        fields.assign(VERSION, self.release.version)
+        for name, step in self._steps.items():
+            stored = fields.data.get(step.source)
+            if name in fields.forms and stored is not None:
+                fields.remove(step.source)
+                form = fields.forms[name]
+                fields.changes[name] = converted(step, form, stored, fields.title, step.source)
+        try:
+            machine.migrate(self.source)
+        except MemoryError:
+            raise
+        except Exception as error:
+            raise CommandError(f"`migrate` raised {type(error).__name__}: {error}") from None
+        for name in self._drops:
+            fields.remove(name)
+        self._work.settle()
+
+    def _check_losses(self) -> None:
+        """Refuse to leave data behind that the new class cannot read."""
+        handled = {*self._drops, *self._steps, *(step.source for step in self._steps.values())}
+        fields = self.release.machine._fields
+        for name, stored in self._schema.items():
+            if name in handled or not self._lineage.holds(name):
+                continue
+            for loss in losses(name, stored, self.release.schema.get(name)):
+                if TABLE in stored:
+                    table = self.release.tables.get(name)
+                    is_replaced = table is not None and all(
+                        key in table.set_names or (key in table.changes and key not in table.held)
+                        for key in table.store.live_keys()
+                    )
+                else:
+                    is_replaced = name in fields.changes
+                if not is_replaced:
+                    raise CommandError(
+                        f"{loss}; carry it over with @converts, or delete it with drops=[{name!r}]"
+                    )
+
+    def export(self) -> Iterator[tuple[str, list[Any]]]:
+        """Migrate everything, which only a forked copy may do, and yield the stores in chunks."""
+        self._work.feed = None
+        self.run(0, is_alone=True)
+        conversions = {table.title: table.conversion for table in self.release.tables.values()}
+        for store in stores_of(self._work.databases, self._lineage.name):
+            title, chunk, size = str(store.number), [], 0
+            conversion = conversions.get(title)
+            for name, stored in () if title in self.dropped else store.data.pairs():
+                value = stored if conversion is None else conversion.current(name, stored)
+                chunk.append([name, value, store.deadlines.get(name)])
+                size += len(name) + _size(value)
+                if len(chunk) == ITEMS_MAX or size > CHUNK_BYTES:
+                    yield title, chunk
+                    chunk, size = [], 0
+            yield title, chunk

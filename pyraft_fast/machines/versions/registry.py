@@ -1,0 +1,181 @@
+"""The versions of all machines of one node, as its serving side and its tools use them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import nullcontext
+from typing import Any
+
+from pyraft_fast.errors import CommandError, RaftException, TryAgain
+from pyraft_fast.machines.state import Work
+from pyraft_fast.machines.versions import catalog
+from pyraft_fast.machines.versions.conversion import END
+from pyraft_fast.machines.versions.driver import Driver
+from pyraft_fast.machines.versions.lineage import Lineage
+from pyraft_fast.machines.versions.migration import Migration
+from pyraft_fast.machines.versions.steps import Steps, step_words
+from pyraft_fast.worker.data.agreement import MACHINES, MACHINES_LEVEL
+from pyraft_fast.worker.upgrading import MIGRATE, Cluster, MachineVersions, Note, Offer
+
+
+class Registry(MachineVersions):
+    """See the base class for what its methods mean."""
+
+    def __init__(self, work: Work) -> None:
+        self._work = work
+        self.lineages: dict[str, Lineage] = {}
+        self._owners: dict[str, Lineage] = {}  # by command
+        self._drivers: dict[str, Driver] = {}
+
+    def add(self, lineage: Lineage) -> None:
+        """Register a machine. The dicts are replaced, since the serving thread may walk them."""
+        names = [name for release in lineage.releases.values() for name in release.methods]
+        self.lineages = {**self.lineages, lineage.name: lineage}
+        self._owners = {**self._owners, **dict.fromkeys(names, lineage)}
+
+    def attach(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self._drivers = {}
+
+    def _driver(self, lineage: Lineage) -> Driver:
+        if lineage.name not in self._drivers:
+            needs = {name: one.newest.version for name, one in self.lineages.items()}
+            self._drivers[lineage.name] = Driver(lineage, self.cluster, needs)
+        return self._drivers[lineage.name]
+
+    def examine(self) -> Note:
+        for lineage in self.lineages.values():
+            lineage.examine()
+            if self._work.store.level < MACHINES_LEVEL:  # as it is while a snapshot is loaded
+                lineage.stop_views()
+            else:
+                lineage.start_views()
+        return {
+            name: {
+                number: Offer(release.code, not self._obstacle(lineage, number))
+                for number, release in lineage.releases.items()
+            }
+            for name, lineage in self.lineages.items()
+        }
+
+    def _obstacle(self, lineage: Lineage, version: int) -> str:
+        """Why this node must not run a version's writes, though other nodes may."""
+        if lineage.conflict and version == lineage.version:
+            return lineage.conflict
+        for other in self.lineages.values():
+            is_in_the_way = other.conflict and other is not lineage
+            if is_in_the_way and lineage.releases[version].may_call_others:
+                return other.conflict
+        return ""
+
+    def conflicts(self) -> list[str]:
+        return [one.conflict for one in self.lineages.values() if one.conflict and not one.next]
+
+    def machine_of(self, command: str) -> str:
+        return self._owners[command].name if command in self._owners else ""
+
+    def stored_version(self, machine: str) -> int:
+        return catalog.stored_version(self._work.databases, machine)
+
+    def refusal(self, command: str, version: int = 0) -> RaftException | None:
+        lineage = self._owners.get(command)
+        if lineage is None:
+            return None
+        error = lineage.refusal(command, version)
+        if error is None and self._work.store.level >= MACHINES_LEVEL:
+            obstacle = self._obstacle(lineage, lineage.active)
+            return TryAgain(f"'{command}' was not executed: {obstacle}") if obstacle else None
+        return error
+
+    @property
+    def is_due(self) -> bool:
+        return any(
+            one.next and not one.entry.problem and self._driver(one).is_shared(one.next)
+            for one in self.lineages.values()
+        )
+
+    @property
+    def is_switching(self) -> bool:
+        return any(driver.is_switching for driver in self._drivers.values())
+
+    def drive(self, leads: bool) -> None:
+        for driver in map(self._driver, self.lineages.values()):
+            if leads:
+                driver.start()
+            else:
+                driver.stop()
+
+    def step(self, name: str, is_lenient: bool) -> Callable[..., Any] | None:
+        known = [one.step_name for each in self.lineages.values() for one in each.releases.values()]
+        count = 3 if is_lenient else 4  # words of the name; the last is the class's checksum
+        if any(name.split()[:count] == one.split()[:count] for one in (MIGRATE, *known)):
+            return self.apply
+        return None
+
+    def apply(self, node: Any, words: list[Any]) -> None:
+        """Apply one of the log entries of `steps`."""
+        if self._work.store.level < MACHINES_LEVEL:
+            return
+        driver = self._drivers.get(words[1])
+        with nullcontext() if driver is None else driver.timing():
+            Steps(self._work, words[1], self.lineages).apply(*words[2:])
+
+    def entries_at_once(self, lineage: Lineage) -> Iterator[list[Any]]:
+        """The entries that bring a machine to its newest version, where pauses do not matter.
+
+        Apply each before taking the next. Raises CommandError if a cluster would refuse.
+        """
+        while True:
+            lineage.examine()
+            entry, release, serial = lineage.entry, lineage.next, lineage.entry.serial
+            if lineage.conflict and (entry.converting or release is None):
+                raise CommandError(lineage.conflict)
+            if entry.converting:
+                release, table = lineage.releases[entry.version], min(entry.converting)
+                release.tables[table].conversion.values(END)
+                yield step_words(lineage, release.step_name, "convert", table, END)
+            elif entry.spare:
+                yield step_words(lineage, MIGRATE, "discard")
+            elif release is not None:
+                Migration(lineage, release).rehearse(0)
+                data = catalog.Entry(release.version, release.schema).encode()
+                yield step_words(lineage, release.step_name, "switch", data, {}, 0, True)
+                if lineage.entry.version != release.version:
+                    raise CommandError(f"{lineage.name}: the migration did not take effect")
+            elif (entry.version, entry.schema) != (lineage.newest.version, lineage.newest.schema):
+                data = catalog.Entry(lineage.newest.version, lineage.newest.schema).encode()
+                yield step_words(lineage, MIGRATE, "note", data)
+            else:
+                return
+            if lineage.entry.serial == serial:
+                raise CommandError(f"{lineage.name}: no majority took the migration")
+
+    def report(self) -> dict[str, Any]:
+        """What RAFT.VERSIONS answers."""
+        databases, notes = self._work.databases, self.cluster.machine_notes()
+        machines = {}
+        for name in sorted(set(databases.enter(MACHINES).data).union(*notes.values())):
+            entry, version = catalog.entry_of(databases, name), self.stored_version(name)
+            offers = {nid: note.get(name, {}) for nid, note in sorted(notes.items())}
+            usable = {
+                nid: [number for number, offer in known.items() if offer.is_usable]
+                for nid, known in offers.items()
+            }
+            shared = set.intersection(
+                *({(at, one.code) for at, one in known.items()} for known in offers.values())
+            )
+            doing = [f"converting {one}: {at / END:.0%}" for one, at in entry.converting.items()]
+            conflict = self.lineages[name].conflict if name in self.lineages else ""
+            machines[name] = {
+                "version": version,
+                "possible": max([version, *(at for at, _ in shared)]),
+                "items": sum(
+                    len(store.data) for store in catalog.stores_of(databases, name)
+                    if store.number != name
+                ),
+                "nodes": usable,
+                "migration": "read-only while it runs" if entry.is_frozen else ", ".join(doing),
+                "problem": entry.problem or conflict,
+                "backup": entry.backup,
+            }  # fmt: skip
+        return {**self.cluster.overview(), "machines": machines}

@@ -1,0 +1,139 @@
+"""The log entries that change a machine's catalog entry, as every node applies them.
+
+An entry is `[name, machine, serial, step, *arguments]`, and `step` is a method of `Steps`. It takes
+effect only if the catalog entry still has that serial, so a step that is proposed twice, or by two
+leaders, runs once.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines.state import TooManyItems, Work
+from pyraft_fast.machines.versions.catalog import Entry, decode, entry_of, stored_version
+from pyraft_fast.machines.versions.conversion import END
+from pyraft_fast.machines.versions.lineage import Lineage
+from pyraft_fast.machines.versions.migration import ITEMS_MAX, Migration, swap
+from pyraft_fast.worker.data.agreement import MACHINES, read_value
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.upgrading import MIGRATE
+
+SPARE: Final = "@spare"  # ends the title of a store that holds a table's next or previous contents
+
+
+def step_words(lineage: Lineage, name: str, step: str, *arguments: Any) -> list[Any]:
+    """The entry for a machine's next step. `name` says which code a node needs for it."""
+    return [name, lineage.name, lineage.entry.serial, step, *arguments]
+
+
+class Steps:
+    """Applies one entry. Each step returns the new catalog entry."""
+
+    def __init__(self, work: Work, machine: str, lineages: dict[str, Lineage]) -> None:
+        self._work = work
+        self._databases = work.databases
+        self._machine = machine
+        self._lineages = lineages
+        self._entry = entry_of(work.databases, machine)
+        self._commands: dict[str, Any] | None = None  # their new meanings, after a switch
+
+    def apply(self, serial: int, step: str, *arguments: Any) -> None:
+        """Run a step, unless another one came first."""
+        before, store = self._entry, self._work.store
+        if serial != before.serial:
+            return
+        after: Entry = getattr(self, step)(*arguments).but(serial=serial + 1)
+        self._databases.change(
+            MACHINES, MIGRATE, lambda one: one.put(self._machine, after.encode())
+        )
+        lineage = self._lineages.get(self._machine)
+        if lineage is not None:
+            lineage.follow_catalog()
+        if self._commands is not None:
+            if lineage is not None:
+                lineage.stop_views()
+                store.notes.touch(lineage.version_key)
+            if self._work.feed is not None:
+                self._work.feed.replaced()
+            commands = {**store.agreement.commands}
+            for name, said in self._commands.items():
+                commands.pop(name, None)
+                if said:
+                    commands[name] = read_value(said)
+            store.agree(store.agreement._replace(commands=commands, index=store.version))
+        elif (before.version, before.schema) != (after.version, after.schema):
+            store.agree(store.agreement)  # nodes compare their programs with it again
+
+    def note(self, data: bytes) -> Entry:
+        """Record a schema, a problem, or that the machine is frozen."""
+        entry = decode(data)
+        is_current = stored_version(self._databases, self._machine) in (0, entry.version)
+        return entry if is_current else self._entry
+
+    # Converting in place. These two need the class of the new version.
+
+    def switch(self, data: bytes, commands: dict[str, Any], items_max: int, is_all: bool) -> Entry:
+        """Put the new version in charge. With `is_all`, convert its tables right away."""
+        entry, lineage = decode(data), self._lineages[self._machine]
+        migration = Migration(lineage, lineage.releases[entry.version])
+        if migration.source >= entry.version:
+            return self._entry
+        try:
+            migration.run(items_max)
+        except (CommandError, TooManyItems):  # the data changed; the next rehearsal will say how
+            return self._entry
+        for title in migration.dropped:
+            swap(self._databases, title, title + SPARE)
+        self._commands = commands
+        converting = dict.fromkeys(migration.converting, 0)
+        self._entry = entry.but(converting=converting, spare=migration.dropped)
+        for name in migration.converting if is_all else ():
+            self._entry = self.convert(name, END)
+        return self._entry
+
+    def convert(self, table: str, cursor: int) -> Entry:
+        """Move the cursor of a conversion."""
+        entry = self._entry
+        if table not in entry.converting:
+            return entry
+        conversion = self._lineages[self._machine].releases[entry.version].tables[table].conversion
+        try:
+            conversion.advance(cursor)
+        except CommandError:  # its text may differ between nodes, so the leader notes it
+            return entry
+        cursors = {**entry.converting, table: conversion.cursor}
+        return entry.but(converting={name: at for name, at in cursors.items() if at < END})
+
+    # Replacing the state by one that the leader has computed
+
+    def load(self, title: str, items: list[Any]) -> Entry:
+        """Add items to the next contents of a store."""
+
+        def put(store: Store) -> None:
+            for name, stored, deadline in items:
+                store.load_thawed(name, stored, deadline)
+
+        self._databases.change(title + SPARE, MIGRATE, put)
+        return self._entry.but(spare=sorted({*self._entry.spare, title}))
+
+    def replace(self, data: bytes, commands: dict[str, Any]) -> Entry:
+        """Put the loaded contents and the new version in charge."""
+        for title in self._entry.spare:
+            swap(self._databases, title, title + SPARE)
+        self._commands = commands
+        return decode(data).but(spare=self._entry.spare)
+
+    def discard(self) -> Entry:
+        """Delete some items of a spare store."""
+
+        def delete(store: Store) -> bool:
+            for _ in range(min(len(store.data), 4 * ITEMS_MAX)):
+                store.clear_ttl(store.data.popitem()[0])
+            if not store.data:
+                store.flush()
+            return not store.data
+
+        spare = self._entry.spare
+        is_empty = self._databases.change(spare[0] + SPARE, MIGRATE, delete)
+        return self._entry.but(spare=spare[1:]) if is_empty else self._entry
