@@ -1,12 +1,10 @@
-"""Members as people name them to a client: HOST:PORT, or the URLs that clients of Redis take.
+"""Parses the addresses given to a client: HOST:PORT, or the URLs that Redis clients use.
 
     rediss://user:password@host:5010/0?ssl_ca_certs=ca.crt
+    rediss://host1:5010,host2:5010?ssl_ca_certs=ca.crt
 
-`rediss` is with TLS. The names behind the question mark are those of redis-py. A URL may name
-several members: rediss://host1:5010,host2:5010?ssl_ca_certs=ca.crt
-
-A password may contain commas and other punctuation; only `%` must be written as `%25`. Error
-messages never quote any part of it.
+`rediss` means TLS. The options have the same names as in redis-py. A password may contain commas
+and other punctuation, but `%` must be written as `%25`. Error messages never quote any part of it.
 """
 
 from __future__ import annotations
@@ -20,7 +18,7 @@ from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlsplit
 from pyraft_fast.address import Address, parse_address
 from pyraft_fast.errors import ConfigError
 
-PORT: Final = 6379  # of URLs that name none, as for any client of Redis
+PORT: Final = 6379  # the default in URLs, as in other Redis clients
 FILES: Final = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
 NEXT_URL: Final = re.compile(r",(?=\s*rediss?://)", re.IGNORECASE)
 # User and password end at the last @ before the TLS options, whose paths may contain an @ too.
@@ -29,7 +27,7 @@ MALFORMED: Final = "an address is neither HOST:PORT nor rediss://USER:PASSWORD@H
 
 
 class Named(NamedTuple):
-    """What the names of members say."""
+    """The members and connection options found in the addresses."""
 
     members: list[Address]
     user: str | None = None
@@ -39,7 +37,7 @@ class Named(NamedTuple):
 
 
 def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None) -> Named:
-    """Read a list of members. `tls` is the file of who signs certificates, or a whole context.
+    """Parse a list of members. `tls` is a CA certificate file or an SSL context.
 
     Raises ConfigError.
     """

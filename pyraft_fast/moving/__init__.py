@@ -1,1 +1,1 @@
-"""The commands that carry data into clusters and out: `backup`, `restore` and `import`."""
+"""The commands that move data into and out of clusters: `backup`, `restore` and `import`."""

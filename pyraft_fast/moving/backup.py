@@ -1,7 +1,7 @@
-"""`pyraft-fast backup`: all data of a running cluster, as of one moment, in a file.
+"""`pyraft-fast backup`: saves a point-in-time copy of a running cluster.
 
-The file is a snapshot, as nodes write them (`storage.snapshot`): it ends with a count and a
-checksum, and `pyraft-fast dump` shows it. A file gets its name when it is whole and checked.
+The file is an ordinary snapshot (`storage.snapshot`). It ends with a count and a checksum, and
+`pyraft-fast dump` can print it. It gets its final name only once it is complete and verified.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ exit status: 0 the backup is intact; 1 it is damaged or could not be made; 2 inv
 
 
 def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
-    """Carry out the command; returns the exit status. Raises RaftException."""
+    """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     if args.check is not None:
         if args.address is not None:
@@ -93,9 +93,10 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def fetch(client: Client, progress: Progress) -> Iterator[bytes]:
-    """The bytes of a new backup, a piece at a time. Raises RaftException.
+    """Start a backup and yield its bytes in pieces. Raises RaftException.
 
-    It has all that was acknowledged before: a client's connections begin with a linearizable read.
+    It includes every write acknowledged so far, because a client starts each connection with a
+    linearizable read.
     """
     name = client.command("RAFT.BACKUP")
     offset = 0
@@ -116,7 +117,7 @@ def fetch(client: Client, progress: Progress) -> Iterator[bytes]:
 
 
 def write_file(path: str, pieces: Iterator[bytes]) -> Meta:
-    """Write a backup under its name, whole and checked, or not at all; returns its head."""
+    """Write, verify and atomically rename a backup, and return its header."""
     temporary = path + TEMPORARY
     try:
         fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
@@ -139,7 +140,7 @@ def write_file(path: str, pieces: Iterator[bytes]) -> Meta:
 
 
 def shown(path: str, meta: Meta) -> str:
-    """What a backup is, for people."""
+    """Describe a backup in one line."""
     shift_ms = read_agreement(meta.agreement).shift_ms if meta.agreement else 0
     stamp = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime((meta.time_ms + shift_ms) / 1000))
     size = size_of(os.path.getsize(path))

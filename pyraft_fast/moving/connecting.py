@@ -1,4 +1,4 @@
-"""How these commands reach a cluster: whom they ask, and the password they bring."""
+"""The flags and passwords with which these commands connect to a cluster."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pyraft_fast.client.addresses import read_members
 from pyraft_fast.errors import ConfigError, NoAuth
 from pyraft_fast.passwords import read_password_file, read_password_variable
 
-PASSWORD_VARIABLE: Final = "REDISCLI_AUTH"  # that redis-cli knows, too
+PASSWORD_VARIABLE: Final = "REDISCLI_AUTH"  # shared with redis-cli
 ADDRESS_HELP: Final = (
     "a node of the cluster, or several: HOST:PORT,HOST:PORT; with TLS "
     "rediss://HOST:PORT?ssl_ca_certs=FILE"
@@ -34,7 +34,7 @@ def redacted(argument: str) -> str:
 
 
 def add_client_flags(parser: argparse.ArgumentParser) -> None:
-    """Add what is needed to be let in."""
+    """Add the authentication flags."""
     parser.add_argument("--user", default="default", metavar="NAME", help="user name, if any")
     parser.add_argument(
         "--password-file",
@@ -44,22 +44,20 @@ def add_client_flags(parser: argparse.ArgumentParser) -> None:
 
 
 def read_cluster(members: str) -> str:
-    """Members of a cluster as a `Client` takes them; these commands choose the database."""
+    """Validate a cluster's address. It must not name a database, since `import` chooses those."""
     if read_members(members, None).database is not None:
-        raise ConfigError(
-            "name no database of the cluster: each key goes into the one it came from"
-        )
+        raise ConfigError("name no database in --to: each key keeps its database number")
     return members
 
 
 def client_options(args: argparse.Namespace) -> dict[str, Any]:
-    """What a `Client` needs besides addresses. Raises ConfigError."""
+    """Return the credentials for a `Client`. Raises ConfigError."""
     return {"user": args.user, "password": read_password(args.password_file, PASSWORD_VARIABLE)}
 
 
 @contextlib.contextmanager
 def explained() -> Iterator[None]:
-    """Say what to do where the cluster does not let these commands in."""
+    """Add instructions to the error that a missing password causes."""
     try:
         yield
     except NoAuth:

@@ -1,4 +1,4 @@
-"""`pyraft-fast import`: what it asks, how it shows how far it is, and what it says in the end."""
+"""`pyraft-fast import`: its flags, progress display and final report."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from pyraft_fast.moving.source import PASSWORD_VARIABLE, Source, is_url, read_ur
 from pyraft_fast.moving.target import Target
 
 REFUSALS_SHOWN: Final = 1000
-PAUSE_SECONDS: Final = 1.0  # between two rounds, or as long as the last one took
+PAUSE_SECONDS: Final = 1.0  # between rounds; longer if the last round took longer
 LOOK_SECONDS: Final = 0.05
 DESCRIPTION: Final = """\
 Copy keys, their deadlines and functions into a running cluster. The source is a running Redis or
@@ -50,7 +50,7 @@ exit status: 0 everything was imported; 1 something was not, or the import faile
 
 
 def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
-    """Carry out the command; returns the exit status. Raises RaftException."""
+    """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     if not is_url(args.source) and (args.follow or args.delete):
         raise ConfigError("--follow and --delete need a running server as the source, not a file")
@@ -109,7 +109,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 class Switch:
-    """Ctrl-C, which asks for one more round; a second one ends the command at once."""
+    """Handles Ctrl-C: the first requests a final round, and the second exits at once."""
 
     def __init__(self) -> None:
         self.is_asked = False
@@ -122,7 +122,7 @@ class Switch:
         self.is_asked = True
 
     def wait(self, seconds: float) -> None:
-        """Wait so long, or until it is asked."""
+        """Sleep for `seconds`, or until Ctrl-C."""
         until = time.monotonic() + seconds
         while not self.is_asked and time.monotonic() < until:
             time.sleep(LOOK_SECONDS)
@@ -131,7 +131,7 @@ class Switch:
 def _copy_server(
     source: Source, target: Target, args: argparse.Namespace, progress: Progress
 ) -> int:
-    """Returns how many keys were removed."""
+    """Copy a running server, and return the number of keys removed."""
 
     def looked(done: int, total: int) -> None:
         progress.show(f"{done:,} of {total:,} keys", done, total)
@@ -148,7 +148,7 @@ def _copy_server(
     is_last = False
     while not is_last:
         switch.wait(max(PAUSE_SECONDS, seconds))
-        is_last = switch.is_asked  # before the round begins, so that it sees all there is
+        is_last = switch.is_asked  # the final round must start after Ctrl-C to see every write
         count, seconds = _round(copier, progress)
         removed += count.removed
     return removed
@@ -166,7 +166,7 @@ def _round(copier: Copier, progress: Progress) -> tuple[Count, float]:
 
 
 def _report(target: Target, out: TextIO) -> int:
-    """List what was not taken over; the exit status."""
+    """List what could not be imported, and return the exit status."""
     refusals = list(target.refusals.items())
     if not refusals:
         return 0

@@ -1,4 +1,4 @@
-"""One line that says how far a command is, for people at a terminal; others see nothing."""
+"""A progress line, shown only on a terminal."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ UNITS: Final = ("bytes", "kB", "MB", "GB", "TB")
 
 
 class Progress:
-    """Shows what it is told, now and then."""
+    """Redraws the line at most every SHOW_SECONDS."""
 
     def __init__(self, err: TextIO | None) -> None:
         self._err = err if err is not None and err.isatty() else None
@@ -26,7 +26,7 @@ class Progress:
         self.clear()
 
     def show(self, text: str, done: float = 0, total: float = 0) -> None:
-        """Say how far it is, with a bar where the total is known."""
+        """Update the line. It includes a bar if the total is known."""
         now = time.monotonic()
         if self._err is None or now < self._next:
             return
@@ -39,13 +39,13 @@ class Progress:
         self._is_shown = True
 
     def say(self, text: str) -> None:
-        """A line that stays, for people at the terminal."""
+        """Print a permanent line on the terminal."""
         if self._err is not None:
             self.clear()
             self._err.write(text + "\n")
 
     def clear(self) -> None:
-        """Take the line away."""
+        """Erase the progress line."""
         if self._err is not None and self._is_shown:
             self._err.write(CLEAR)
             self._err.flush()
@@ -54,7 +54,7 @@ class Progress:
 
 
 def size_of(nbytes: float) -> str:
-    """A number of bytes, for people."""
+    """Format a byte count with a suitable unit."""
     unit = 0
     while nbytes >= 1000 and unit < len(UNITS) - 1:
         nbytes /= 1000

@@ -1,8 +1,8 @@
-"""`pyraft-fast restore`: a backup where the next start of a node finds it.
+"""`pyraft-fast restore`: puts a backup where a node finds it at its next start.
 
-That start founds a new cluster, with an id of its own, which no node of the old one can join with
-its files. Members, terms and sessions are those of the new cluster; deadlines go on by the wall
-clock, so what ended meanwhile is gone. See `serving.process.restoring`.
+That start founds a cluster with a new id, so nodes of the old cluster cannot join it with their
+files. Membership, terms and sessions start afresh. Deadlines follow the wall clock, so keys that
+have expired since the backup are gone. See `serving.process.restoring`.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ exit status: 0 the node is ready to start; 1 nothing was changed; 2 invalid flag
 
 
 def run(argv: Sequence[str], out: TextIO) -> int:
-    """Carry out the command; returns the exit status. Raises RaftException."""
+    """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     folder, nid = args.folder, socket.gethostname() if args.nid == "HOSTNAME" else args.nid
     check_nid(nid)
@@ -86,7 +86,7 @@ def _refuse_redis(path: str) -> None:
 
 
 def _refuse_data(folder: str, nid: str) -> None:
-    """Raise StartError where the node has data that would be gone."""
+    """Raise StartError if the node has data that would be lost."""
     if has_log(folder, nid) or names.snapshots(os.listdir(folder), nid):
         raise StartError(
             f"{folder} holds data of node {nid}, so nothing was changed. To start over from a "

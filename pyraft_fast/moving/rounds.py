@@ -1,7 +1,7 @@
-"""Copies a running Redis into a cluster, round after round.
+"""Copies a running Redis into a cluster, in rounds.
 
-A round looks at every key of the source, and sends those that are not as they were in the round
-before: the checksum that DUMP gives tells. What was there then and is not any more is removed.
+Each round reads every key of the source. It sends the keys whose deadline or DUMP checksum has
+changed since the previous round, and removes those that have disappeared.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from pyraft_fast.moving.target import Target
 from pyraft_fast.rdb.payload import CHECK_BYTES, FOOTER_BYTES, seal
 
 SCAN_COUNT: Final = 1000
-ASKED_MAX: Final = 500  # keys whose values are asked for together
-ASKED_BYTES: Final = 4 * MIB  # that these should have at most
+ASKED_MAX: Final = 500  # keys per pipeline
+ASKED_BYTES: Final = 4 * MIB  # the target size of a pipeline's replies
 RESENT_BYTES_MAX: Final = 4096  # larger values are not sent again just for a new deadline
 
 
 class Count(NamedTuple):
-    """What a round did."""
+    """The totals of one round."""
 
     keys: int
     sent: int
@@ -31,29 +31,29 @@ class Count(NamedTuple):
 
 
 class Seen:
-    """What the keys of a database were like when they were sent."""
+    """The checksums and deadlines of one database's keys, as last sent."""
 
     __slots__ = ("checks", "ends")
 
     def __init__(self) -> None:
         self.checks: dict[str, int] = {}
-        self.ends: dict[str, int] = {}  # of those that end: when, by this process' clock
+        self.ends: dict[str, int] = {}  # epoch milliseconds on the source's clock
 
     def take(self, key: str) -> tuple[int | None, int]:
-        """What is known of a key, None if nothing; it is forgotten."""
+        """Remove and return a key's checksum and deadline, or (None, 0) if it is unknown."""
         return self.checks.pop(key, None), self.ends.pop(key, 0) if self.ends else 0
 
     def note(self, key: str, check: int, end_ms: int) -> None:
-        """A key is like that now; `end_ms` is 0 for one that does not end."""
+        """Record a key. `end_ms` is 0 if it has no deadline."""
         self.checks[key] = check
         if end_ms:
             self.ends[key] = end_ms
 
 
 class Copier:
-    """`looked(done, total)` is told of each step.
+    """Runs the rounds, and reports progress to `looked(done, total)`.
 
-    Some 200 bytes of memory are taken for a key, to know it in the next round.
+    It keeps about 200 bytes per key from one round to the next.
     """
 
     def __init__(self, source: Source, target: Target, looked: Callable[[int, int], None]) -> None:
@@ -68,24 +68,24 @@ class Copier:
         self._sent = 0
 
     def round(self) -> Count:
-        """Take over what is there now. Raises RaftException."""
+        """Copy the source's current state. Raises RaftException."""
         databases = self._databases()
         self._target.check_databases(databases)
         total, done, removed = sum(databases.values()), 0, 0
         self._sent = 0
         for database in sorted({*databases, *self._seen}):
-            if database != self._selected:  # a node of a Redis Cluster has but one, and no SELECT
+            if database != self._selected:  # Redis Cluster has one database and rejects SELECT
                 self._source.ask("SELECT", database)
                 self._selected = database
             before, now = self._seen.get(database, Seen()), Seen()
             for keys in self._keys():
-                fresh = [key for key in keys if key not in now.checks]  # SCAN may give one twice
+                fresh = [key for key in keys if key not in now.checks]  # SCAN can repeat keys
                 while fresh:
                     some, fresh = fresh[: self._asked], fresh[self._asked :]
                     self._copy(database, some, before, now)
                     done += len(some)
                     self._looked(done, total)
-            for key in before.checks:  # those that are left
+            for key in before.checks:  # not seen in this round
                 self._target.send(database, ["DEL", key])
                 removed += 1
             self._seen[database] = now
@@ -94,9 +94,9 @@ class Copier:
         return Count(done, self._sent, removed)
 
     def remove_others(self) -> int:
-        """Remove keys of the cluster that the source did not have in the last round.
+        """Remove the cluster's keys that the source did not have in the last round.
 
-        Raises CommandError where it had none at all: that is more often a mistake.
+        Raises CommandError if the source was empty, which is usually a mistake.
         """
         if not any(seen.checks for seen in self._seen.values()):
             raise CommandError(f"{self._source.place} has no keys, so none are removed here")
@@ -116,7 +116,7 @@ class Copier:
         return removed
 
     def _databases(self) -> dict[int, int]:
-        """How many keys each database has that is to be copied."""
+        """Return the key count of each database to copy."""
         found = {}
         for line in self._source.ask("INFO", "keyspace").decode().splitlines():
             name, _, facts = line.partition(":keys=")
@@ -134,7 +134,7 @@ class Copier:
                 return
 
     def _copy(self, database: int, keys: list[str], before: Seen, now: Seen) -> None:
-        """Send those keys that have changed, and note all that are there."""
+        """Send the keys that have changed, and record all that still exist."""
         ends = self._deadlines.read(keys)
         payloads = list(self._source.ask_all([["DUMP", key] for key in keys]))
         target, nbytes = self._target, 0
@@ -158,11 +158,11 @@ class Copier:
             is_renewable = has_value and len(payload) > RESENT_BYTES_MAX
             if not (is_renewable and target.renew(database, key, end_ms)):
                 target.put_payload(database, key, end_ms, payload)
-        fits = ASKED_BYTES * len(keys) // max(nbytes, 1)  # of keys as large as these
+        fits = ASKED_BYTES * len(keys) // max(nbytes, 1)  # if the next keys are of similar size
         self._asked = max(1, min(ASKED_MAX, 2 * self._asked, fits))
 
     def _copy_functions(self) -> None:
-        """Libraries of functions, where the source has them (Redis 7)."""
+        """Copy the function libraries, if the source has any (Redis 7 and later)."""
         (payload,) = self._source.ask_all([["FUNCTION", "DUMP"]])
         if isinstance(payload, bytes) and len(payload) > FOOTER_BYTES:
             if payload != self._functions:

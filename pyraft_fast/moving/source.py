@@ -1,4 +1,4 @@
-"""A connection to the Redis or Valkey that data come from."""
+"""The connection to the Redis or Valkey server that is being imported."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ REPLY_BYTES_MAX: Final = 2**31 - 1
 
 
 def is_url(text: str) -> bool:
-    """Whether it names a server, not a file."""
+    """Whether the source names a server rather than a file."""
     return "://" in text
 
 
 def read_url(text: str) -> Named:
-    """Where a server is, and who asks it. Raises ConfigError."""
+    """Parse a server's address and credentials. Raises ConfigError."""
     scheme, _, rest = text.partition("://")
     if scheme.lower() not in SCHEMES:
         raise ConfigError("the source must be a file, or an address like redis://HOST:PORT")
@@ -34,9 +34,9 @@ def read_url(text: str) -> Named:
 
 
 class Source:
-    """Commands to that server. All raise StorageError when the connection fails.
+    """Sends commands to the source. Methods raise StorageError if the connection fails.
 
-    `database` is None where all are meant.
+    `database` is None if all databases are to be copied.
     """
 
     def __init__(self, named: Named) -> None:
@@ -47,7 +47,7 @@ class Source:
             line = socket.create_connection(self.place, SILENCE_SECONDS)
             if named.context is not None:
                 line = secured(line, named.context, self.place.host)
-        except OSError as error:  # of TLS, too
+        except OSError as error:  # includes TLS errors
             raise StorageError(f"cannot connect to {self.place}: {error}") from None
         self._line = line
         if named.password:
@@ -64,7 +64,7 @@ class Source:
         self._line.close()
 
     def ask(self, *words: Any) -> Any:
-        """The answer to one command. An error is raised as ReplyError."""
+        """Run one command and return its reply. Raises ReplyError for an error reply."""
         (reply,) = self.ask_all([words])
         if isinstance(reply, ReplyError) and str(reply).startswith("NOAUTH"):
             raise ReplyError(
@@ -76,7 +76,7 @@ class Source:
         return reply
 
     def ask_all(self, commands: Sequence[Sequence[Any]]) -> Iterator[Any]:
-        """The answers to many, as they come; errors are among them."""
+        """Pipeline commands and yield their replies, including errors, as they arrive."""
         left = len(commands)
         try:
             self._line.sendall(b"".join(map(encode_command, commands)))

@@ -1,4 +1,4 @@
-"""The cluster that data go into, and what it did not take."""
+"""Writes imported keys to the cluster, and keeps a list of those that failed."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ BUILD_ATTEMPTS: Final = 3
 
 
 class Target:
-    """Takes keys and sends them together. `options` are those of a `Client`."""
+    """Collects keys and sends them in batches. `options` are passed to `Client`."""
 
     def __init__(self, members: str, options: dict[str, Any]) -> None:
         self._members = members
@@ -35,8 +35,8 @@ class Target:
         self._clients: dict[int, Batches] = {}
         self._waiting: list[list[Any]] = []
         self._waiting_bytes = self._waiting_words = 0
-        self._database = 0  # of those that wait
-        self.refusals: dict[tuple[int, str], str] = {}  # database and key, and why
+        self._database = 0  # the database of the queued commands
+        self.refusals: dict[tuple[int, str], str] = {}  # reasons, by database and key
         self.taken = 0
 
     def __enter__(self) -> Target:
@@ -47,7 +47,7 @@ class Target:
             client.close()
 
     def client(self, database: int) -> Batches:
-        """A client in that database. Raises RaftException, at its first command."""
+        """Return a client for a database. It connects, and can fail, at its first command."""
         client = self._clients.get(database)
         if client is None:
             client = self._clients[database] = Batches(
@@ -110,7 +110,7 @@ class Target:
         self._waiting.append(command)
 
     def flush(self) -> None:
-        """Send what waits. Raises RaftException where no member takes it."""
+        """Send the queued commands. Raises RaftException if no member accepts them."""
         waiting, self._waiting = self._waiting, []
         self._waiting_bytes = self._waiting_words = 0
         if not waiting:
@@ -123,7 +123,7 @@ class Target:
                 self._took(self._database, command[1], command[0] != "DEL")
 
     def refuse(self, database: int, key: str, reason: str) -> None:
-        """Note a key that is not taken over."""
+        """Record why a key could not be imported."""
         self.refusals[database, key] = reason
 
     def _took(self, database: int, key: str, is_set: bool = True) -> None:
@@ -132,7 +132,7 @@ class Target:
             self.refusals.pop((database, key), None)
 
     def put_functions(self, payload: bytes) -> None:
-        """Take libraries of functions; those with other names stay."""
+        """Load function libraries, keeping those with other names."""
         try:
             self.client(0).command("FUNCTION", "RESTORE", payload, "REPLACE")
         except CommandError as error:

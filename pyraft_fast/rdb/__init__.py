@@ -1,12 +1,15 @@
-"""Redis' own format of values, in its files and in what DUMP gives, to plain data and back.
+"""Converts between plain data and RDB, the format of Redis' files and DUMP payloads.
 
-`reader` has bytes, lengths and texts, `packed` the forms of short collections in one text, `values`
-and `streams` the types, `writing` the way back. `payload` is what DUMP and RESTORE carry, `files`
-a whole file.
+    reader           bytes, lengths and strings
+    packed           small collections stored in one string
+    values, streams  decoding each type
+    writing          encoding
+    payload          the framing of DUMP and RESTORE
+    files            whole files
 
-A value is its type, as TYPE names it, and plain data: a text, a list of texts, a dict, for a sorted
-set a list of members and scores in turn, for a stream what `worker.data.stream_codes` makes of it.
-Texts are str, as all words are here.
+A value is a pair of its type, as TYPE names it, and plain data: a string, a list of strings or a
+dict. A sorted set is a list of alternating members and scores. A stream has the form described in
+`worker.data.stream_codes`. Strings are `str`, like all command arguments.
 
-Source: https://rdb.fnordig.de/file_format.html and the files of redis-server.
+Sources: https://rdb.fnordig.de/file_format.html and files written by redis-server.
 """

@@ -1,9 +1,11 @@
-"""A whole file of Redis or Valkey: what is in it, one key after the other.
+"""Reads and writes whole RDB files of Redis and Valkey, one key at a time.
 
-REDIS0011 or VALKEY080        the version of the format
-mark and what belongs to it   of the next key: its deadline; of all behind it: the database
-form, key, value
-0xFF                          the end, then a checksum of all before it (0: none)
+The layout:
+
+    REDIS0011 or VALKEY080   the format version
+    opcode, operands         such as the next key's deadline, or the database of all later keys
+    type, key, value
+    0xFF, checksum           the end; a checksum of 0 means that there is none
 """
 
 from __future__ import annotations
@@ -27,11 +29,11 @@ END_MS, END_SECONDS, DATABASE, END = 0xFC, 0xFD, 0xFE, 0xFF
 
 
 class Key(NamedTuple):
-    """A key, whose value has no place here if there is `trouble`."""
+    """A key. If its value is not supported, `trouble` says why."""
 
     database: int
     name: str
-    end_ms: int | None  # when it ends, in epoch milliseconds
+    end_ms: int | None  # the deadline in epoch milliseconds
     value: Value
     trouble: str
 
@@ -46,7 +48,7 @@ Entry: TypeAlias = Key | Library
 
 
 def read_file(reader: Reader) -> Iterator[Entry]:
-    """All that is in a file. Raises BadPayload where it is damaged, or of a newer release."""
+    """Yield a file's entries. Raises BadPayload if it is damaged or too new."""
     head = reader.take(HEAD_BYTES)
     _check_head(head)
     database, end_ms = 0, None
@@ -109,7 +111,7 @@ def _check_head(head: bytes) -> None:
 
 
 def _skip(reader: Reader, mark: int) -> None:
-    """Pass over what concerns nobody here."""
+    """Skip the operands of an opcode that we have no use for."""
     if mark == ABOUT:
         reader.blob()
         reader.blob()

@@ -1,12 +1,12 @@
-"""Short collections that lie in one text: each of these forms as the list of its elements.
+"""Decodes the small collections that Redis stores in a single string.
 
-    listpack   bytes (4)  count (2)  element length-of-it ...  0xFF         since Redis 5
-    ziplist    bytes (4)  last (4)  count (2)  length-before element ...  0xFF
+    listpack   bytes (4)  count (2)  element its-length ...  0xFF           since Redis 5
+    ziplist    bytes (4)  last (4)  count (2)  previous-length element ...  0xFF
     intset     width (4)  count (4)  number ...
     zipmap     count  length key length spare value ...  0xFF               before Redis 2.6
 
-Nothing at all is an empty collection, since a reader gives that where there is trouble. All raise
-BadPayload for bytes that are none of it.
+Empty input gives an empty list, because `Reader` returns b"" for a string that it skips. All
+decoders raise BadPayload for malformed input.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pyraft_fast.errors import BadPayload
 END: Final = 0xFF
 COUNT_UNKNOWN: Final = 0xFFFF
 SMALL: Final = [str(value) for value in range(128)]
-WIDTHS: Final = {0xF1: 2, 0xF2: 3, 0xF3: 4, 0xF4: 8}  # of numbers in a listpack
+WIDTHS: Final = {0xF1: 2, 0xF2: 3, 0xF3: 4, 0xF4: 8}  # integer widths in a listpack
 ZIP_WIDTHS: Final = {0xC0: 2, 0xD0: 4, 0xE0: 8, 0xF0: 3, 0xFE: 1}  # and in a ziplist
 
 
@@ -41,7 +41,7 @@ def listpack(data: bytes) -> list[str]:
         return []
     end, at = len(data) - 1, 6
     if end < at or _uint(data, 0, 4) != end + 1 or data[end] != END:
-        raise BadPayload("a listpack has another length than it says")
+        raise BadPayload("a listpack has the wrong length")
     found: list[str] = []
     while at < end:
         start, first = at, data[at]
@@ -71,12 +71,12 @@ def listpack(data: bytes) -> list[str]:
             raise BadPayload("a listpack has an unknown element")
         at += length_bytes(at - start)
     if at != end or _uint(data, 4, 2) not in (len(found), COUNT_UNKNOWN):
-        raise BadPayload("a listpack has other elements than it says")
+        raise BadPayload("a listpack has the wrong number of elements")
     return found
 
 
 def length_bytes(size: int) -> int:
-    """How many bytes the length of an element takes behind it."""
+    """Return the size of the length field that follows a listpack element of `size` bytes."""
     if size <= 127:
         return 1
     if size < 16383:
@@ -92,7 +92,7 @@ def ziplist(data: bytes) -> list[str]:
         return []
     end, at = len(data) - 1, 10
     if end < at or _uint(data, 0, 4) != end + 1 or data[end] != END:
-        raise BadPayload("a ziplist has another length than it says")
+        raise BadPayload("a ziplist has the wrong length")
     found: list[str] = []
     while at < end:
         at += 1 if data[at] < 0xFE else 5
@@ -116,7 +116,7 @@ def ziplist(data: bytes) -> list[str]:
         found.append(_text(data, at, size))
         at += size
     if at != end or _uint(data, 8, 2) not in (len(found), COUNT_UNKNOWN):
-        raise BadPayload("a ziplist has other elements than it says")
+        raise BadPayload("a ziplist has the wrong number of elements")
     return found
 
 
@@ -126,12 +126,12 @@ def intset(data: bytes) -> list[str]:
         return []
     width, count = _uint(data, 0, 4), _uint(data, 4, 4)
     if width not in (2, 4, 8) or len(data) != 8 + width * count:
-        raise BadPayload("an intset has another length than it says")
+        raise BadPayload("an intset has the wrong length")
     return [_shown(data, at, width) for at in range(8, len(data), width)]
 
 
 def zipmap(data: bytes) -> list[str]:
-    """Keys and values of a zipmap in turn."""
+    """The keys and values of a zipmap, alternating."""
     if not data:
         return []
     end, at = len(data) - 1, 1
@@ -139,10 +139,10 @@ def zipmap(data: bytes) -> list[str]:
     while at < end:
         size, at = (data[at], at + 1) if data[at] < 0xFE else (_uint(data, at + 1, 4), at + 5)
         spare = 0
-        if len(found) % 2:  # behind the length of a value stands how much room it leaves
+        if len(found) % 2:  # a value's length is followed by the size of its padding
             spare, at = data[min(at, end)], at + 1
         found.append(_text(data, at, size))
         at += size + spare
     if at != end or data[end] != END or len(found) % 2:
-        raise BadPayload("a zipmap has another length than it says")
+        raise BadPayload("a zipmap has the wrong length")
     return found

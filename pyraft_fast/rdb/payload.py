@@ -1,8 +1,10 @@
-"""What DUMP gives and RESTORE takes: a value, or libraries of functions, and a check.
+"""The payloads of DUMP and RESTORE, for values and for function libraries.
 
-value            as in a file: the number of its form first; for each library 0xF5 and a text
-version          of the format, 2 bytes
-crc              CRC-64 of what stands before it, 8 bytes
+The layout:
+
+    body      a type byte and a value, as in a file; or 0xF5 and a string for each library
+    version   the RDB version, 2 bytes
+    crc       CRC-64 of body and version, 8 bytes
 """
 
 from __future__ import annotations
@@ -19,8 +21,8 @@ from pyraft_fast.rdb.writing import length, write_value
 
 KEY_METADATA: Final = 0xF3
 FUNCTION: Final = 0xF5
-VERSION: Final = 10  # of Redis 7.0
-VERSIONS: Final = frozenset({*range(1, 16), 80})  # that can be read; 80 is Valkey 9
+VERSION: Final = 10  # the version that we write: Redis 7.0
+VERSIONS: Final = frozenset({*range(1, 16), 80})  # the versions that we read; 80 is Valkey 9
 # Nodes of release 147e794 reject these versions, and every type above OLDER_TYPE_MAX.
 NEWER_VERSIONS: Final = (14, 15)
 OLDER_TYPE_MAX: Final = 25
@@ -30,15 +32,15 @@ FOOTER_BYTES: Final = 2 + CHECK_BYTES
 
 
 def dump_value(value: Value, shift_ms: int = 0) -> bytes:
-    """The payload of a value."""
+    """Encode a value as a payload."""
     return seal([write_value(value, shift_ms)])
 
 
 def restore_value(data: bytes, shift_ms: int = 0) -> Value:
-    """The value of a payload.
+    """Decode a payload.
 
-    Raises BadPayload for one that is damaged, and CommandError where version or checksum are wrong
-    or the value has no place here.
+    Raises BadPayload if it is malformed. Raises CommandError if the version or checksum is wrong,
+    or if the value is not supported.
     """
     reader = Reader(_opened(data))
     form = reader.byte()
@@ -54,12 +56,12 @@ def restore_value(data: bytes, shift_ms: int = 0) -> Value:
 
 
 def dump_libraries(codes: Iterable[bytes]) -> bytes:
-    """The payload of these libraries."""
+    """Encode the source code of libraries as a payload."""
     return seal([bytes((FUNCTION,)) + length(len(code)) + code for code in codes])
 
 
 def restore_libraries(data: bytes, accepts_newer: bool = False) -> list[bytes]:
-    """The code of each library. Raises CommandError."""
+    """Return the source code of each library in a payload. Raises CommandError."""
     if len(data) > 2 * LIBRARIES_BYTES_MAX:
         raise CommandError(f"the payload has more than {2 * LIBRARIES_BYTES_MAX:,} bytes")
     if not accepts_newer and version_of(data) in NEWER_VERSIONS:

@@ -1,10 +1,10 @@
-"""The smallest parts of Redis' format: bytes, lengths, texts.
+"""Reads the primitives of the RDB format: bytes, lengths and strings.
 
     00xxxxxx, 01xxxxxx +1, 0x80 +4, 0x81 +8    a length
-    0xC0 +1, 0xC1 +2, 0xC2 +4                  a text that is this number
-    0xC3  length  length  bytes                one that LZF has packed: so many bytes, of so many
+    0xC0 +1, 0xC1 +2, 0xC2 +4                  a string stored as an integer
+    0xC3  length  length  bytes                an LZF string: compressed size, then full size
 
-No length is believed before there are as many bytes, or as a limit allows.
+Lengths are not trusted. Each is checked against the available bytes or a limit.
 """
 
 from __future__ import annotations
@@ -17,29 +17,29 @@ from pyraft_fast._rdb import unpack
 from pyraft_fast.errors import BadPayload
 from pyraft_fast.limits import BULK_BYTES_MAX, MIB, VALUE_BYTES_MAX
 
-PIECE_BYTES: Final = MIB  # of a file, that is read at once
+PIECE_BYTES: Final = MIB  # read from a file at a time
 More = Callable[[int], bytes]
 
 
 class Reader:
-    """Reads values one behind the other, from bytes, and from a file if `more` brings them.
+    """Reads consecutive values from `data`, then from whatever `more` supplies.
 
-    What is sound but has no place here, such as a text that is too long, is passed over, and
-    `trouble` says what it was: the next value can be read all the same.
+    A valid but unsupported value, such as an overlong string, is skipped, and `trouble` gives the
+    reason. The next value can still be read.
     """
 
     def __init__(self, data: bytes, more: More | None = None) -> None:
         self._data = data
         self._at = 0
         self._more = more
-        self._before = 0  # bytes of the file in front of `_data`
+        self._before = 0  # the file offset of `_data`
         self.templates: dict[str, list[str]] = {}  # field names that hashes share, by template id
         self.trouble = ""
-        self.room_bytes = VALUE_BYTES_MAX  # that all texts of the value may still have
+        self.room_bytes = VALUE_BYTES_MAX  # the remaining budget for this value's strings
 
     @property
     def place(self) -> int:
-        """How many bytes were read."""
+        """The number of bytes read so far."""
         return self._before + self._at
 
     @property
@@ -48,16 +48,16 @@ class Reader:
         return self._at == len(self._data) and not self._fill(1)
 
     def begin(self) -> None:
-        """A new value begins."""
+        """Start a new value."""
         self.trouble = ""
         self.room_bytes = VALUE_BYTES_MAX
 
     def note(self, trouble: str) -> None:
-        """This value has no place here, for the first reason that was found."""
+        """Mark the current value as unsupported. The first reason is kept."""
         self.trouble = self.trouble or trouble
 
     def _fill(self, size: int) -> bool:
-        """See to it that there are so many bytes; whether there are."""
+        """Try to buffer `size` bytes, and return whether that succeeded."""
         while self._more is not None and len(self._data) - self._at < size:
             piece = self._more(max(PIECE_BYTES, size - len(self._data) + self._at))
             if not piece:
@@ -69,7 +69,7 @@ class Reader:
         return len(self._data) - self._at >= size
 
     def take(self, size: int) -> bytes:
-        """The next bytes, so many. Raises BadPayload."""
+        """Read `size` bytes. Raises BadPayload."""
         if len(self._data) - self._at < size and not self._fill(size):
             raise BadPayload("it ends early")
         at = self._at
@@ -77,26 +77,26 @@ class Reader:
         return self._data[at : at + size]
 
     def skip(self, size: int) -> None:
-        """Pass over so many bytes, of which few are in memory at a time. Raises BadPayload."""
+        """Skip `size` bytes without holding them all in memory. Raises BadPayload."""
         while size > PIECE_BYTES:
             size -= len(self.take(PIECE_BYTES))
         self.take(size)
 
     def byte(self) -> int:
-        """The next byte."""
+        """Read one byte."""
         return self.take(1)[0]
 
     def number(self, size: int) -> int:
-        """The next signed number, of so many bytes."""
+        """Read a signed little-endian integer of `size` bytes."""
         return int.from_bytes(self.take(size), "little", signed=True)
 
     def double(self) -> float:
-        """The next number in the form of C."""
+        """Read a binary double."""
         value: float = struct.unpack("<d", self.take(8))[0]
         return value
 
     def length(self) -> int:
-        """The next length. Raises BadPayload."""
+        """Read a length. Raises BadPayload."""
         return self._length_of(self.byte())
 
     def _length_of(self, first: int) -> int:
@@ -106,10 +106,10 @@ class Reader:
             return (first & 0x3F) << 8 | self.byte()
         if first in (0x80, 0x81):
             return int.from_bytes(self.take(4 if first == 0x80 else 8), "big")
-        raise BadPayload("a length is none")
+        raise BadPayload("a length is malformed")
 
     def blob(self) -> bytes:
-        """The next text as bytes; empty where there is trouble. Raises BadPayload."""
+        """Read a string as bytes, or skip it and return b"" after `trouble`. Raises BadPayload."""
         first = self.byte()
         if first < 0xC0:
             size = self._length_of(first)
@@ -117,7 +117,7 @@ class Reader:
         if first < 0xC3:
             return b"%d" % self.number(1 << (first - 0xC0))
         if first > 0xC3:
-            raise BadPayload("a text has an unknown form")
+            raise BadPayload("a string has an unknown encoding")
         size, whole = self.length(), self.length()
         if not self._has_room(max(size, whole)):
             return self._passed(size)
@@ -127,9 +127,9 @@ class Reader:
             raise BadPayload(str(error)) from None
 
     def text(self) -> str:
-        """The next text. Raises BadPayload."""
+        """Read a string. Raises BadPayload."""
         data, at = self._data, self._at
-        if at < len(data) and data[at] < 0x40 and not self.trouble:  # a short one, quickly
+        if at < len(data) and data[at] < 0x40 and not self.trouble:  # fast path for short strings
             end = at + 1 + data[at]
             if end <= len(data):
                 self._at = end
@@ -138,7 +138,7 @@ class Reader:
 
     def _has_room(self, size: int) -> bool:
         if size > BULK_BYTES_MAX:
-            self.note(f"it has a text of {size:,} bytes; {BULK_BYTES_MAX:,} are allowed")
+            self.note(f"it has a string of {size:,} bytes; {BULK_BYTES_MAX:,} are allowed")
         self.room_bytes -= size
         if self.room_bytes < 0:
             self.note(f"it has more than {VALUE_BYTES_MAX:,} bytes")

@@ -1,12 +1,14 @@
-"""Streams in Redis' format, to what `worker.data.stream_codes` makes of one and back.
+"""Decodes RDB streams into the plain form of `worker.data.stream_codes`.
 
-A stream is a row of listpacks, each under the id of its first entry. Such a listpack begins with a
-head: how many entries there are, how many were deleted, the fields of the first one, 0. An entry is
-its flags, how far its id is behind the first, then values alone if its fields are those, else a
-count with fields and values, and how many elements that were. Behind all that come counters, groups
-with what is pending, and their consumers.
+A stream is a sequence of listpacks, each preceded by the id of its first entry:
 
-Source: the files of redis-server.
+    header   live entries, deleted entries, field count, the first entry's fields, 0
+    entry    flags, id minus the first id (two numbers), body, number of elements so far
+    body     only the values if the fields match the header; else a count, fields and values
+
+After the listpacks come the counters, then the groups with their pending entries and consumers.
+
+Source: files written by redis-server.
 """
 
 from __future__ import annotations
@@ -22,12 +24,12 @@ DELETED, SAME_FIELDS = 1, 2  # flags of an entry
 SEQUENCE_MAX: Final = 2**64 - 1
 BLOCK_ENTRIES: Final = 100  # stream-node-max-entries
 BLOCK_BYTES: Final = 4096  # and stream-node-max-bytes
-ENTRY_BYTES: Final = 8  # that an entry costs there beside its words, and each of them
+ENTRY_BYTES: Final = 8  # the approximate overhead in a listpack, per entry and per word
 WORD_BYTES: Final = 2
-NOBODY: Final = ""  # the consumer that gets entries released by XNACK; XPENDING shows it in Redis
-UNKNOWN: Final = -1  # how much a group has read
-COUNT_MAX: Final = 2**63 - 1  # of entries: there is room for more
-TIME_MS_MAX: Final = 2**62  # before and behind 1970: any clock may be taken from it
+NOBODY: Final = ""  # owns the entries released by XNACK, as Redis' XPENDING shows them
+UNKNOWN: Final = -1  # a group's read counter, if it is not known
+COUNT_MAX: Final = 2**63 - 1  # leaves room to keep counting within 64 bits
+TIME_MS_MAX: Final = 2**62  # either side of 1970; leaves room to subtract any clock
 
 
 def _id(data: bytes) -> tuple[int, int]:
@@ -38,25 +40,25 @@ def _id(data: bytes) -> tuple[int, int]:
 def _read_count(reader: Reader) -> int:
     count = reader.length()
     if count > COUNT_MAX:
-        raise BadPayload("a stream counts more than there can be")
+        raise BadPayload("a stream has a counter that is out of range")
     return count
 
 
 def _read_time(reader: Reader, shift_ms: int) -> int:
     ms = reader.number(8)
     if not -TIME_MS_MAX < ms < TIME_MS_MAX:
-        raise BadPayload("a stream has a time that no clock shows")
+        raise BadPayload("a stream has a time that is out of range")
     return ms - shift_ms
 
 
 def read_stream(reader: Reader, version: int, shift_ms: int) -> list[Any]:
-    """The plain form of a stream, with times by the log's clock. Raises BadPayload."""
+    """Read a stream, converting its times to the log's clock. Raises BadPayload."""
     blocks: list[list[Any]] = []
     for _ in range(reader.length()):
         first = reader.blob()
         packed = reader.blob()
         if packed and len(first) != 16:
-            raise BadPayload("a stream has an id of another length")
+            raise BadPayload("a stream has an id of the wrong length")
         if packed and (block := _read_block(first, listpack(packed))):
             blocks.append(block)
     size = reader.length()
@@ -69,7 +71,7 @@ def read_stream(reader: Reader, version: int, shift_ms: int) -> list[Any]:
     if version >= 4:
         _skip_producers(reader)
     if not reader.trouble and size != sum(map(count_entries, blocks)):
-        raise BadPayload("a stream has another length than it says")
+        raise BadPayload("a stream has the wrong length")
     room, room_bytes = _room(blocks[-1]) if blocks else (0, 0)
     return [[*last, *deleted, added, room, room_bytes, 0], groups, *blocks]
 
@@ -106,7 +108,7 @@ def count_entries(block: list[Any]) -> int:
 
 
 def _room(block: list[Any]) -> tuple[int, int]:
-    """How many entries and bytes the last block may still take."""
+    """Return how many more entries and bytes fit in the last block."""
     entries = entries_of(block)
     nbytes = sum(
         ENTRY_BYTES + sum(WORD_BYTES + len(word) for word in entry[1:]) for entry in entries
@@ -116,7 +118,7 @@ def _room(block: list[Any]) -> tuple[int, int]:
 
 
 def _read_block(first: bytes, parts: list[str]) -> list[Any]:
-    """The entries of a listpack, one behind the other, without those that were deleted."""
+    """Convert a listpack to a flat block, dropping deleted entries."""
     try:
         ms, sequence = _id(first)
         fields = parts[3 : 3 + int(parts[2])]
@@ -162,7 +164,7 @@ def _read_group(reader: Reader, version: int, shift_ms: int) -> list[Any]:
     for place in range(reader.length()):
         consumers += (reader.text(), _read_time(reader, shift_ms))
         if version >= 3:
-            reader.number(8)  # when it last got something, which nobody asks for here
+            reader.number(8)  # the consumer's active time, which we do not keep
         pending += _read_pending(reader, given, place)
     if version >= 5:
         names = consumers[::2]

@@ -1,4 +1,4 @@
-"""Each type of value in each form that Redis has given it since version 2."""
+"""Decodes values in the RDB encodings that Redis has used since version 2."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ SET: Final = "set"
 SORTED_SET: Final = "zset"
 HASH: Final = "hash"
 STREAM: Final = "stream"
-PLAIN_NODE, PACKED_NODE = 1, 2  # of a list: one long text, or a listpack
-FIELDS_END: Final = "it has fields with deadlines of their own, which hashes have not here"
-MODULE: Final = "it is of a module, which only that module can read"
+PLAIN_NODE, PACKED_NODE = 1, 2  # a quicklist node holds one long string, or a listpack
+FIELDS_END: Final = "it has fields with deadlines, which are not supported"
+MODULE: Final = "it has a module's data type"
 
 Value = tuple[str, Any]  # its type, as TYPE names it, and its plain form
 
 
 def read_value(reader: Reader, form: int, shift_ms: int = 0) -> Value:
-    """The value that follows on the number of its form.
+    """Read the value that follows the type byte `form`.
 
-    `shift_ms` is how far the wall clock is ahead of the log's, by which streams have their times.
-    What has no place here is passed over, and the reader's `trouble` says why. Raises BadPayload.
+    `shift_ms` is how far the wall clock is ahead of the log's clock, which streams use. An
+    unsupported value is skipped, and the reader's `trouble` says why. Raises BadPayload.
     """
     if form in _STREAMS:
         return STREAM, read_stream(reader, _STREAMS[form], shift_ms)
@@ -44,7 +44,7 @@ def read_value(reader: Reader, form: int, shift_ms: int = 0) -> Value:
 
 
 def _unlike(reader: Reader, kind: str, flat: list[Any]) -> Any:
-    """The same, if its members or fields all differ; those of a hash as a dict."""
+    """Check for duplicate members or fields, and turn a hash into a dict."""
     members = flat if kind == SET else flat[::2]
     together = dict(zip(members, flat if kind == SET else flat[1::2], strict=True))
     if len(together) != len(members):
@@ -74,12 +74,12 @@ def _scored(reader: Reader, score: Callable[[Reader], float]) -> list[Any]:
 
 def _sound(score: float) -> float:
     if score != score:
-        raise BadPayload("a score is no number")
+        raise BadPayload("a score is not a number")
     return score
 
 
 def _shown_score(reader: Reader) -> float:
-    """A score as text, or one of three bytes for what has no text."""
+    """Read a score stored as text. Three special lengths stand for NaN, inf and -inf."""
     size = reader.byte()
     if size >= 0xFD:
         return (float("nan"), float("inf"), float("-inf"))[size - 0xFD]
@@ -90,7 +90,7 @@ def _number(text: str) -> float:
     try:
         return float(text)
     except ValueError:
-        raise BadPayload("a score is no number") from None
+        raise BadPayload("a score is not a number") from None
 
 
 def _nodes(reader: Reader) -> list[str]:
@@ -126,7 +126,7 @@ def _packed_scores(flat: list[str]) -> list[Any]:
 
 
 def _hash_of_valkey(reader: Reader) -> list[str]:
-    """Each field with its value, and when it ends (-1: never)."""
+    """Read each field with its value and deadline (-1 for none)."""
     flat: list[str] = []
     for _ in range(reader.length()):
         flat += (reader.text(), reader.text())
@@ -136,7 +136,7 @@ def _hash_of_valkey(reader: Reader) -> list[str]:
 
 
 def _ending_hash(reader: Reader) -> list[str]:
-    """When the first one ends; then in front of each field when it does (0: never)."""
+    """Read the earliest deadline, then each field's deadline (0 for none), name and value."""
     reader.take(8)
     flat: list[str] = []
     for _ in range(reader.length()):
@@ -147,7 +147,7 @@ def _ending_hash(reader: Reader) -> list[str]:
 
 
 def _packed_ending_hash(reader: Reader) -> list[str]:
-    """The same in one listpack, where that stands behind each value."""
+    """Read the earliest deadline, then a listpack of field, value and deadline triples."""
     reader.take(8)
     parts = listpack(reader.blob())
     if len(parts) % 3:
@@ -212,7 +212,7 @@ def _module(reader: Reader) -> str:
 
 
 def skip_module(reader: Reader) -> None:
-    """Pass over what a module wrote: its number, then parts that each say how long they are."""
+    """Skip a module's data: its id, then a sequence of self-describing parts."""
     reader.length()
     _skip_module_parts(reader)
 
@@ -233,10 +233,10 @@ def _skip_module_parts(reader: Reader) -> None:
         elif part == 5:
             reader.blob()
         else:
-            raise BadPayload("what a module wrote has an unknown part")
+            raise BadPayload("a module's data are malformed")
 
 
-_STREAMS: Final = {15: 1, 19: 2, 21: 3, 26: 4, 27: 5}  # the version of each form
+_STREAMS: Final = {15: 1, 19: 2, 21: 3, 26: 4, 27: 5}  # stream version by type byte
 _FORMS: Final[dict[int, tuple[str, Callable[[Reader], Any]]]] = {
     0: (STRING, _text),
     1: (LIST, _texts),
@@ -255,8 +255,8 @@ _FORMS: Final[dict[int, tuple[str, Callable[[Reader], Any]]]] = {
     17: (SORTED_SET, lambda reader: _packed_scores(listpack(reader.blob()))),
     18: (LIST, _marked_nodes),
     20: (SET, lambda reader: listpack(reader.blob())),
-    22: (HASH, _hash_of_valkey),  # of Valkey 9; no release of Redis writes this number
-    24: (HASH, _ending_hash),  # of Redis 7.4, as the next one
+    22: (HASH, _hash_of_valkey),  # Valkey 9; no Redis release writes this type
+    24: (HASH, _ending_hash),  # 24 and 25: Redis 7.4
     25: (HASH, _packed_ending_hash),
     28: (STRING, _array),  # Redis 8.8
     # Redis 8.10: 29 and 31 occur in DUMP payloads, 30 and 32 in files.

@@ -1,6 +1,6 @@
-"""Values in the forms that Redis 7.0 and all later ones read, and that need no look at each text.
+"""Encodes values in the simplest RDB encodings that Redis 7.0 and later can read.
 
-Redis gives them the form that its own settings ask for when it reads them.
+When Redis loads them, it converts them to the encoding that its settings call for.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def _write_group(group: list[Any], shift_ms: int) -> bytes:
 
 
 def length(size: int) -> bytes:
-    """A length."""
+    """Encode a length."""
     if size < 1 << 6:
         return bytes((size,))
     if size < 1 << 14:

@@ -1,9 +1,11 @@
-"""Machines that many programs need, and that show how one is written.
+"""Ready-made machines for common tasks. They also serve as examples for writing your own.
 
-from pyraft_fast import Node
-from pyraft_fast.ready import Lock, Locks
+For example:
 
-node = Node("1", "127.0.0.1:5010", machines=[Locks])
+    from pyraft_fast import Node
+    from pyraft_fast.ready import Lock, Locks
+
+    node = Node("1", "127.0.0.1:5010", machines=[Locks])
 """
 
 from pyraft_fast.ready.config import Changed, Config, News, Value

@@ -1,14 +1,13 @@
-"""Values that every program of a cluster knows, and whose changes each of them is told.
+"""Shared configuration values that programs can watch for changes.
 
-await node[Config].set("banner", "sale")
+    await node[Config].set("banner", "sale")
 
-news = await node[Config].newer()                  # all values
-while True:
-    banners.update(news.values)
-    news = await node[Config].newer(news.version, wait=None)
+    news = await node[Config].newer()                  # all values
+    while True:
+        banners.update(news.values)
+        news = await node[Config].newer(news.version, wait=None)
 
-A watcher is told what has changed since the version that it knows: it misses nothing while it is
-away.
+A watcher asks for the changes since the last version it saw, so it catches up after a disconnect.
 """
 
 from __future__ import annotations
@@ -24,39 +23,39 @@ from pyraft_fast.machines.machine import Machine, read, write
 class Value:
     """A value, and the version in which it was set."""
 
-    value: str | None  # None: it was removed
+    value: str | None  # None if it was removed
     version: int
 
 
 @dataclass
 class News:
-    """What has changed up to a version. What was removed is None."""
+    """The changes up to `version`. Removed values are None."""
 
     version: int
     values: dict[str, str | None]
 
 
 class Changed(RaftException):
-    """Somebody else has set a value since it was read."""
+    """The value has changed since the caller read it."""
 
     code = "CHANGED"
 
 
 class Config(Machine):
-    """Values by name, and in which version each was set."""
+    """Named values with version numbers."""
 
     entries: dict[str, Value]
-    names: dict[int, str]  # by version: of each name the newest
+    names: dict[int, str]  # each name, under its latest version
     version: int = 0
 
     @write
     def set(self, name: str, value: str, expected: int | None = None) -> int:
-        """Sets a value, if it has the `expected` version still (0: none); the new one."""
+        """Sets a value if it has the `expected` version (0: unset); returns the new version."""
         return self._set(name, value, expected)
 
     @write(grows=False)
     def remove(self, name: str, expected: int | None = None) -> int:
-        """Removes a value, as watchers are told; the new version."""
+        """Removes a value and notifies watchers; returns the new version."""
         return self._set(name, None, expected)
 
     def _set(self, name: str, value: str | None, expected: int | None) -> int:
@@ -72,16 +71,16 @@ class Config(Machine):
 
     @read
     def get(self, name: str) -> Value | None:
-        """A value with its version; nil where there never was one."""
+        """Returns a value with its version, or nil if it was never set."""
         return self.entries.get(name)
 
     @read(waits=True)
     def newer(self, version: int = 0, wait: float | None = 0) -> News:
-        """What has changed since a version, as soon as something has; none after `wait` seconds."""
+        """Returns the changes since `version`, waiting up to `wait` seconds for one."""
         if version >= self.version:
             self.wait(wait, otherwise=News(version, {}))
         missed: Iterable[int] = range(version + 1, self.version + 1)
-        if self.version - version > len(self.names):  # after a long time all are fewer
+        if self.version - version > len(self.names):  # far behind: checking every name is faster
             missed = [one for one in self.names if one > version]
         names = [self.names[one] for one in missed if one in self.names]
         return News(self.version, {name: self.entries[name].value for name in names})

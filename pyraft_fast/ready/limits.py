@@ -1,11 +1,11 @@
-"""How much may be used: so much in a time, or so much at all.
+"""Rate limits and quotas.
 
-use = await node[Limits].use(user, limit=100, seconds=60)
-if not use.is_granted:
-    raise TooManyRequests(retry_after=use.seconds)
+    use = await node[Limits].use(user, limit=100, seconds=60)
+    if not use.is_granted:
+        raise TooManyRequests(retry_after=use.seconds)
 
-Who is over the limit costs no entry of the log. A time begins with the first use, so around its end
-there may be twice the limit.
+Denied requests cost no log entries. A window starts with its first use, so up to twice the limit
+can pass around the moment when it ends.
 """
 
 from __future__ import annotations
@@ -18,18 +18,18 @@ from pyraft_fast.machines.table import Table
 
 @dataclass
 class Used:
-    """What was used under one name."""
+    """The usage of one name."""
 
     amount: int = 0
 
 
 @dataclass(frozen=True)
 class Use:
-    """What became of a use."""
+    """The result of a request."""
 
     is_granted: bool
-    left: int  # that may still be used
-    seconds: float | None  # until all may be used again; None: never
+    left: int  # the amount still available
+    seconds: float | None  # until the limit resets; None if it never does
 
 
 class Limits(Machine):
@@ -39,7 +39,7 @@ class Limits(Machine):
 
     @write
     def use(self, name: str, limit: int, seconds: float | None = None, amount: int = 1) -> Use:
-        """Uses so much, if that is within a limit that begins anew after so many seconds."""
+        """Uses `amount` if it fits within `limit`, which resets after `seconds`."""
         before = self.amount(name)
         if before + amount > limit:
             return Use(False, limit - before, self._seconds_left(name))
@@ -51,14 +51,14 @@ class Limits(Machine):
 
     @write(grows=False)
     def give_back(self, name: str, amount: int = 1) -> int:
-        """Lets others use so much again; what is still in use."""
+        """Makes `amount` available again; returns the amount still in use."""
         if name in self.used:
             self.used[name].amount = max(0, self.used[name].amount - amount)
         return self.amount(name)
 
     @read
     def amount(self, name: str) -> int:
-        """How much is used."""
+        """Returns the amount in use."""
         return self.used[name].amount if name in self.used else 0
 
     def _seconds_left(self, name: str) -> float | None:

@@ -17,46 +17,46 @@ from typing import Any, Final
 from pyraft_fast.errors import ClusterDown, Loading, RaftException, TryAgain, Uncertain
 from pyraft_fast.ready.locks import Locks
 
-PASSING: Final = (ClusterDown, Loading, TryAgain, Uncertain)  # while nobody leads
+PASSING: Final = (ClusterDown, Loading, TryAgain, Uncertain)  # temporary, e.g. during an election
 
 
 def _now() -> float:
-    """Seconds of the steady clock that goes on while the machine sleeps, as leases do."""
+    """Return seconds on a monotonic clock that keeps running during suspend, as leases do."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 class NotFree(RaftException, TimeoutError):
-    """A lock was not free for as long as its caller would wait."""
+    """The lock did not become free within the wait time."""
 
 
 class LockLost(RaftException):
-    """A lock ended before its block of code did: another may have had it meanwhile."""
+    """The lease expired before the block ended, so someone else may have held the lock."""
 
 
 class Lock:
-    """Takes the lock `name` for a block of code, and renews its lease until that is left.
+    """Holds the lock `name` for a block of code, and renews its lease until the block exits.
 
     `cluster` is a node or a client. Raises NotFree if the lock is not free within `wait` seconds
-    (None: waits for ever), and LockLost at the end of the block if it could not be renewed in time.
-    Long work may look at `is_held`.
+    (None waits forever). Raises LockLost at the end of the block if the lease could not be renewed
+    in time. Long-running work can check `is_held`.
     """
 
     def __init__(
         self, cluster: Any, name: str, lease: float = 10, wait: float | None = None
     ) -> None:
         self.name, self.lease, self.wait = name, lease, wait
-        self.token = 0  # higher than those of all holders before
+        self.token = 0  # higher than that of any earlier holder
         self._cluster = cluster
-        self._locks: Any = None  # while it is used
-        self._owner = ""  # another one for each block
-        self._asked = self._until = self._patient_until = 0.0  # by this machine's clock
-        self._is_known = False  # until when it is held
+        self._locks: Any = None  # set on entry
+        self._owner = ""  # unique for each block
+        self._asked = self._until = self._patient_until = 0.0  # on the local clock
+        self._is_known = False  # whether `_until` is established
         self._ended = threading.Event()
         self._renewing: asyncio.Task[None] | None = None
 
     @property
     def is_held(self) -> bool:
-        """Whether nobody else can have the lock now."""
+        """Whether the lease is certain to be valid now."""
         return _now() < self._until
 
     # For threads
@@ -86,11 +86,11 @@ class Lock:
     def __exit__(self, kind: Any, error: Any, trace: Any) -> None:
         self._ended.set()
         was_held = self.is_held
-        with suppress(RaftException):  # it ends by itself
+        with suppress(RaftException):  # the lease expires anyway
             self._locks.release(self.name, self._owner)
         self._end(was_held or kind)
 
-    # For coroutines, the same
+    # For coroutines
 
     async def __aenter__(self) -> Lock:
         self._begin(self._cluster)
@@ -101,7 +101,7 @@ class Lock:
                 except PASSING as error:
                     await asyncio.sleep(self._pause(error))
         except BaseException:
-            self._locks.release(self.name, self._owner)  # who was cancelled does not wait for it
+            self._locks.release(self.name, self._owner)  # not awaited: we may be cancelled
             self._end(True)
             raise
         self._renewing = asyncio.create_task(self._renew_in_loop())
@@ -140,13 +140,14 @@ class Lock:
     def _took(self, token: int | None) -> None:
         if token is None:
             raise NotFree(f"lock {self.name!r} was not free within {self.wait} s")
-        # In a long wait the lease may have begun early. So it is asked for again, which is quick.
+        # We count the lease from when we asked. After a long wait, little of it would be left, so
+        # we ask again; the holder gets an immediate answer.
         is_quick = _now() < self._asked + self.lease / 3
         self._is_known, self.token = is_quick or token == self.token, token
         self._until = self._asked + self.lease
 
     def _pause(self, error: RaftException) -> float:
-        """Before the same is asked again, which does no harm; raises the error if it is late."""
+        """Return the delay before a (harmless) retry, or raise `error` if the wait is over."""
         if _now() > self._patient_until:
             raise error
         return 0.1

@@ -1,10 +1,10 @@
-"""Locks that end by themselves when their holder is gone.
+"""Locks that expire when their holder disappears.
 
-Who holds a lock has it for the seconds of a lease, and renews that. Each holder gets a higher token
-than all before it: a storage that refuses lower ones is safe from a holder who was thought dead.
-`Lock` does all that for a block of code.
+A holder gets a lease and must keep renewing it. It also gets a fencing token that is higher than
+all earlier ones. A storage server that rejects lower tokens is safe from a holder that was presumed
+dead. `Lock` takes, renews and releases a lock for a block of code.
 
-A lock whose holder leads is an election: `holder` tells who it is, and awaits the next one.
+A lock also works as a leader election: `holder` returns the current leader or waits for the next.
 """
 
 from __future__ import annotations
@@ -17,21 +17,21 @@ from pyraft_fast.machines.table import Table
 
 @dataclass(frozen=True)
 class Holder:
-    """Who has a lock."""
+    """The owner of a lock, and its fencing token."""
 
     owner: str
     token: int
 
 
 class Locks(Machine):
-    """Locks by name. Each owner has a name of its own, too."""
+    """Named locks. Each owner must use a unique owner name."""
 
     holders: Table[str, Holder]
     last_token: int = 0
 
     @write(waits=True)
     def take(self, name: str, owner: str, lease: float = 10, wait: float | None = 0) -> int | None:
-        """Takes a lock for `lease` seconds: its token, or nil if it is not free within `wait`."""
+        """Takes a lock for `lease` seconds; returns its token, or nil after waiting `wait`."""
         holder = self.holders.get(name)
         if holder is None:
             self.last_token += 1
@@ -43,7 +43,7 @@ class Locks(Machine):
 
     @write(grows=False)
     def renew(self, name: str, owner: str, lease: float = 10) -> bool:
-        """Lets the owner have a lock for `lease` seconds from now; false if it was lost."""
+        """Extends a lock to `lease` seconds from now; false if the owner has lost it."""
         if not self._has(owner, name):
             return False
         self.holders.expire(name, lease)
@@ -51,7 +51,7 @@ class Locks(Machine):
 
     @write(grows=False)
     def release(self, name: str, owner: str) -> bool:
-        """Lets others have a lock; false if the owner does not hold it."""
+        """Releases a lock; false if the owner does not hold it."""
         if not self._has(owner, name):
             return False
         del self.holders[name]
@@ -59,7 +59,7 @@ class Locks(Machine):
 
     @read(waits=True)
     def holder(self, name: str, after: int = 0, wait: float | None = 0) -> Holder | None:
-        """Who has a lock with a higher token than `after`; nil if nobody has within `wait`."""
+        """Returns the holder once its token is above `after`, or nil after waiting `wait`."""
         holder = self.holders.get(name)
         if holder is None or holder.token <= after:
             self.wait(wait)

@@ -1,12 +1,14 @@
-"""A queue whose jobs are done at least once, also if the one who has taken them dies.
+"""A queue whose jobs run at least once, even if a worker dies.
 
-class Mail(Queue): ...                             # a class for each queue
+Define one class per queue, and run workers on as many nodes as you like:
 
-await node[Mail].put("ann@example.org")
+    class Mail(Queue): ...
 
-while job := await node[Mail].take(lease=60, wait=None):  # a worker, on as many nodes as you like
-    send(job.body)
-    await node[Mail].done(job.id, job.attempt)
+    await node[Mail].put("ann@example.org")
+
+    while job := await node[Mail].take(lease=60, wait=None):
+        send(job.body)
+        await node[Mail].done(job.id, job.attempt)
 """
 
 from __future__ import annotations
@@ -19,36 +21,36 @@ from pyraft_fast.machines.table import Table
 
 @dataclass
 class Job:
-    """Something to do."""
+    """A job, as a worker receives it."""
 
     id: int
     body: str
-    attempts: int  # that it may have
-    attempt: int = 0  # which one this is
+    attempts: int  # the maximum
+    attempt: int = 0  # the current attempt
 
 
 class Queue(Machine):
-    """Jobs, first in, first out. One whose lease ends before it is done comes again."""
+    """A first-in, first-out queue. A job is delivered again if its lease expires."""
 
-    jobs: dict[int, Job]  # that have attempts left
-    failed: dict[int, Job]  # that have none, and those who are at their last
-    last: int = 0  # the newest job
-    begun: int = 0  # the newest job that was ever taken: all behind it wait
-    again: dict[int, bool]  # older ones that wait
-    taken: dict[int, bool]  # those that somebody has or had
-    leases: Table[int, bool]  # those that somebody has
+    jobs: dict[int, Job]  # jobs with attempts left
+    failed: dict[int, Job]  # jobs in or past their last attempt
+    last: int = 0  # the highest job id
+    begun: int = 0  # the highest id ever taken; all later jobs are waiting
+    again: dict[int, bool]  # earlier jobs that are waiting
+    taken: dict[int, bool]  # jobs with a lease, which may have expired
+    leases: Table[int, bool]  # jobs with a valid lease
 
     @write
     def put(self, body: str, attempts: int = 5) -> int:
-        """Adds a job that is tried at most so often; its id."""
+        """Adds a job that is tried up to `attempts` times; returns its id."""
         self.last += 1
         self.jobs[self.last] = Job(self.last, body, max(1, attempts))
         return self.last
 
     @write(waits=True, grows=False)
     def take(self, lease: float = 60, wait: float | None = 0) -> Job | None:
-        """Gives the caller a job for `lease` seconds; nil if none comes within `wait`."""
-        if len(self.leases) < len(self.taken):  # some have ended: only then look which
+        """Takes a job for `lease` seconds; nil if none arrives within `wait`."""
+        if len(self.leases) < len(self.taken):  # search only if a lease has expired
             for id in sorted(set(self.taken).difference(self.leases)):
                 self._return(id)
         if self.again:
@@ -68,7 +70,7 @@ class Queue(Machine):
 
     @write(grows=False)
     def done(self, id: int, attempt: int) -> bool:
-        """Removes a job; false if somebody else has it by now, or has done it."""
+        """Completes a job; false if another worker has taken or completed it."""
         if not self._is_at(id, attempt):
             return False
         for part in (self.jobs, self.failed, self.again, self.taken, self.leases):
@@ -77,7 +79,7 @@ class Queue(Machine):
 
     @write(grows=False)
     def renew(self, id: int, attempt: int, lease: float = 60) -> bool:
-        """Lets the caller have its job for `lease` seconds from now; false if it was lost."""
+        """Extends a job's lease to `lease` seconds from now; false if it was lost."""
         if id not in self.leases or not self._is_at(id, attempt):
             return False
         self.leases.expire(id, lease)
@@ -85,7 +87,7 @@ class Queue(Machine):
 
     @write(grows=False)
     def give_back(self, id: int, attempt: int) -> bool:
-        """Lets a job come again at once, or lie with the failed ones after its last attempt."""
+        """Requeues a job at once, or marks it as failed after its last attempt."""
         if id not in self.leases or not self._is_at(id, attempt):
             return False
         del self.leases[id]
@@ -94,7 +96,7 @@ class Queue(Machine):
 
     @write(grows=False)
     def retry(self, id: int) -> bool:
-        """Lets a failed job have as many attempts as before."""
+        """Requeues a failed job with its full number of attempts."""
         job = self.failed.get(id)
         if job is None or id in self.leases:
             return False
@@ -105,12 +107,12 @@ class Queue(Machine):
 
     @read
     def failures(self) -> list[Job]:
-        """The jobs that were not done in any attempt. Looks at all of them."""
+        """Returns the jobs that used up their attempts. Scans all failed jobs."""
         return [job for id, job in self.failed.items() if id not in self.leases]
 
     @read
     def waiting(self) -> int:
-        """How many jobs wait to be taken."""
+        """Counts the jobs that are waiting to be taken."""
         return self.last - self.begun + len(self.again)
 
     def _is_at(self, id: int, attempt: int) -> bool:

@@ -1,13 +1,13 @@
-"""Jobs at a time or every so many seconds, of which each run is done by one program.
+"""One-off and recurring jobs. Each run goes to one worker.
 
-await node[Schedule].every("report", 3600)         # the same at each start does nothing
+    await node[Schedule].every("report", 3600)  # safe to repeat at every start
 
-while run := await node[Schedule].claim(lease=60, wait=None):  # on every node: one gets the run
-    report(run.due)
-    await node[Schedule].done(run.name, run.due)
+    while run := await node[Schedule].claim(lease=60, wait=None):  # on every node
+        report(run.due)
+        await node[Schedule].done(run.name, run.due)
 
-A run that is not done when its lease ends comes again. One that must not happen twice is said to be
-done before it begins. Runs that were missed, since nobody was there, are made up for by one.
+A run is delivered again if its lease expires. If it must never happen twice, call `done` before
+starting the work. Runs that were missed while no worker was running are merged into one.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines.machine import Machine, read, write
 from pyraft_fast.machines.table import Table
 
-SLOTS: Final = 10  # a second
+SLOTS: Final = 10  # per second
 
 
 @dataclass
@@ -31,25 +31,25 @@ class Run:
 
     name: str
     due: datetime
-    every: float | None = None  # seconds; None: there is one run
+    every: float | None = None  # in seconds; None for a one-off job
     body: str = ""
 
 
 class Schedule(Machine):
-    """Jobs by name. Those that sleep lie in slots of a tenth of a second, in which they wake."""
+    """Named jobs. Sleeping jobs are grouped by wake-up time, in slots of 0.1 seconds."""
 
     runs: dict[str, Run]
-    awake: dict[str, bool]  # whose run can be claimed
+    awake: dict[str, bool]  # jobs that can be claimed
     asleep: dict[str, int]  # all others, with their slot
-    slots: dict[int, list[str]]  # who sleeps there, or did: some have other plans by now
-    alarms: Table[int, bool]  # one a slot, which ends with it: so those who wait look again
-    passed: int = 0  # the newest slot that was emptied
+    slots: dict[int, list[str]]  # the jobs in each slot, including rescheduled ones
+    alarms: Table[int, bool]  # one per slot; its expiry wakes the waiting callers
+    passed: int = 0  # the last slot that was processed
 
     @write
     def every(
         self, name: str, seconds: float, body: str = "", first: datetime | None = None
     ) -> bool:
-        """Runs a job every so many seconds; false if it is planned like that already."""
+        """Schedules a recurring job; false if the same schedule already exists."""
         known = self.runs.get(name)
         if known is not None and (known.every, known.body) == (seconds, body):
             return False
@@ -60,19 +60,19 @@ class Schedule(Machine):
 
     @write
     def at(self, name: str, time: datetime, body: str = "") -> None:
-        """Runs a job once, in place of one with that name."""
+        """Schedules a one-off job, replacing any job with that name."""
         self._plan(Run(name, time, None, body))
 
     @write(grows=False)
     def cancel(self, name: str) -> bool:
-        """Forgets a job; false if there is none."""
+        """Removes a job; false if it does not exist."""
         self.asleep.pop(name, None)
         self.awake.pop(name, None)
         return self.runs.pop(name, None) is not None
 
     @write(waits=True, grows=False)
     def claim(self, lease: float = 60, wait: float | None = 0) -> Run | None:
-        """Gives the caller a run that is due; nil if there is none within `wait` seconds."""
+        """Claims a run that is due; nil if there is none within `wait` seconds."""
         self._wake()
         if not self.awake:
             self.wait(wait, line="claim")
@@ -82,7 +82,7 @@ class Schedule(Machine):
 
     @write(grows=False)
     def done(self, name: str, due: datetime) -> bool:
-        """Says that a run is done, so that the next one can come; false if it was already."""
+        """Completes a run and schedules the next; false if it was already completed."""
         run = self.runs.get(name)
         if run is None or run.due != due:
             return False
@@ -95,7 +95,7 @@ class Schedule(Machine):
 
     @read
     def all(self) -> list[Run]:
-        """All jobs, with their next run."""
+        """Returns all jobs with their next run."""
         return list(self.runs.values())
 
     def _plan(self, run: Run) -> None:
@@ -114,7 +114,7 @@ class Schedule(Machine):
     def _wake(self) -> None:
         now = math.floor(self.now.timestamp() * SLOTS)
         slots: Iterable[int] = range(self.passed + 1, now + 1)
-        if now - self.passed > len(self.slots):  # after a long time it is less to look at all
+        if now - self.passed > len(self.slots):  # far behind: checking every slot is faster
             slots = sorted(slot for slot in self.slots if slot <= now)
         for slot in slots:
             for name in self.slots.pop(slot, []):

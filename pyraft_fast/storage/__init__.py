@@ -1,5 +1,5 @@
-"""What lies on disk: file names, the log's segments, snapshots, and how each is read back.
+"""The files of a node: their names, log segments and snapshots, and how they are read back.
 
-This room decides formats and what a byte on disk proves. It knows no peers, clients or handlers,
-starts no thread and never logs: what it finds it returns, what it cannot accept it raises.
+This package defines the formats and decides which bytes can be trusted. It knows nothing about
+peers, clients or handlers. It starts no threads and never logs; it returns results or raises.
 """

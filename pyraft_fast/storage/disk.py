@@ -1,19 +1,17 @@
-"""The few file operations this program needs, behind one small interface.
+"""A small interface to the file system.
 
-`Disk` is the whole border between what we promise about durability and what an operating system
-does. The product uses `OsDisk`; tests put in its place a disk that loses unsynced sectors, tears
-and shortens writes, runs full and rots. So the rules of writing files safely stand in the callers
-and are tested there; nothing in here retries, buffers or repairs.
+All durability promises rest on `Disk`. The product uses `OsDisk`. Tests substitute a disk that
+loses unsynced sectors, tears and shortens writes, fills up and corrupts data. `Disk` never retries,
+buffers or repairs, so the rules for writing files safely live in the callers and are tested there.
 
-What callers may rely on, and must not rely on more:
+Callers may assume only this:
 
-- `pwrite` may write less than asked; nothing written is durable before `fdatasync` returned.
-- Unsynced data may reach the disk in any order, sector (512 bytes) by sector; a sector arrives
-  as a whole or not at all.
-- `create`, `rename` and `unlink` are durable only after `fsync_dir` of the folder; `rename`
-  replaces its target in one step.
-- After `fdatasync` or `fsync_dir` has failed once, nobody knows what is on disk. Linux drops the
-  dirty pages and reports success the next time, so a second try proves nothing.
+  - `pwrite` may write less than requested. Nothing is durable until `fdatasync` returns.
+  - Unsynced sectors (512 bytes) reach the disk in any order, each completely or not at all.
+  - `create`, `rename` and `unlink` are durable only after `fsync_dir` on the folder. `rename`
+    replaces its target atomically.
+  - Once `fdatasync` or `fsync_dir` has failed, the content of the disk is unknown. Linux drops the
+    dirty pages and reports success the next time, so a retry proves nothing.
 """
 
 from __future__ import annotations
@@ -28,15 +26,15 @@ from pyraft_fast.errors import NewerFile, StorageError
 SECTOR_BYTES = 512
 FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 ENDLESS_BYTES: Final = 1 << 62
-# Aligned, as writes past the page cache need it.
+# Page-aligned, as direct I/O requires.
 ZERO_BYTES = memoryview(mmap.mmap(-1, 1 << 20, flags=mmap.MAP_PRIVATE, prot=mmap.PROT_READ))
 
 
 class Disk(Protocol):
-    """What storage asks of a file system. Every method may raise OSError."""
+    """The file operations that storage needs. Every method may raise OSError."""
 
     def create(self, path: str) -> int:
-        """Make a new empty file, open for reading and writing; FileExistsError if it exists."""
+        """Create an empty file for reading and writing. Raises FileExistsError if it exists."""
         ...
 
     def open(self, path: str, *, writable: bool = False) -> int:
@@ -44,26 +42,26 @@ class Disk(Protocol):
         ...
 
     def open_uncached(self, path: str) -> int:
-        """Open an existing file for writes of whole blocks that leave no copy in memory.
+        """Open an existing file for direct I/O: whole-block writes that bypass the page cache.
 
-        Some file systems refuse this, others the first write.
+        Some file systems reject the open, others the first write.
         """
         ...
 
     def close(self, fd: int) -> None:
-        """Give the descriptor back; says nothing about durability."""
+        """Close a descriptor. This does not make anything durable."""
         ...
 
     def size(self, fd: int) -> int:
-        """Length of the file in bytes."""
+        """Return the file's length in bytes."""
         ...
 
     def pread(self, fd: int, size: int, offset: int) -> bytes:
-        """Up to `size` bytes; fewer than asked only at the end of the file or by chance."""
+        """Read up to `size` bytes. A short read does not always mean the end of the file."""
         ...
 
     def pwrite(self, fd: int, data: bytes | bytearray | memoryview, offset: int) -> int:
-        """Write at `offset`, growing the file if need be; returns how many bytes were taken."""
+        """Write at `offset`, extending the file if needed. Returns the number of bytes written."""
         ...
 
     def fdatasync(self, fd: int) -> None:
@@ -71,7 +69,7 @@ class Disk(Protocol):
         ...
 
     def rename(self, old: str, new: str) -> None:
-        """Give the file its new name, in place of whatever had that name."""
+        """Rename a file, replacing any file that has the new name."""
         ...
 
     def unlink(self, path: str) -> None:
@@ -83,11 +81,11 @@ class Disk(Protocol):
         ...
 
     def listdir(self, folder: str) -> list[str]:
-        """The names in `folder`, in any order."""
+        """List the names in `folder`, in any order."""
         ...
 
     def room(self, folder: str) -> int:
-        """How many more bytes the files in `folder` may have; ENDLESS_BYTES if nobody can tell."""
+        """Return the free bytes in `folder`, or ENDLESS_BYTES if that is unknown."""
         ...
 
 
@@ -143,14 +141,15 @@ OS_DISK: Disk = OsDisk()
 
 
 def failed(doing: str, path: str, error: OSError) -> StorageError:
-    """`error` as ours: says what was being done to which file, and keeps the errno."""
+    """Wrap an OSError in a StorageError that names the action and the file, and keeps the errno."""
     reason = error.strerror or str(error)
     return StorageError(f"cannot {doing} {path}: {reason}", errno=error.errno)
 
 
 def too_new(path: str, reason: NewerFile) -> NewerFile:
-    """The error that stops a node whose file a newer program wrote, with what its operator should
-    do: the file is whole, and moving it away would lose what is in it.
+    """Build the error for a file written by a newer version.
+
+    The file is intact, so the operator must not move it away: that would lose its data.
     """
     return NewerFile(
         f"{path} was written by a newer version of this program: {reason}. Start the node with "
@@ -159,7 +158,7 @@ def too_new(path: str, reason: NewerFile) -> NewerFile:
 
 
 def write_all(disk: Disk, fd: int, data: bytes | bytearray | memoryview, offset: int) -> None:
-    """Write every byte of `data`, asking again after a short write. Raises OSError."""
+    """Write all of `data`, continuing after short writes. Raises OSError."""
     done = disk.pwrite(fd, data, offset)
     if done == len(data):
         return
@@ -184,7 +183,7 @@ def write_zeros(disk: Disk, fd: int, offset: int, end: int) -> None:
 
 
 def read_exactly(disk: Disk, fd: int, size: int, offset: int) -> bytes:
-    """Read `size` bytes; fewer only where the file ends. Raises OSError."""
+    """Read `size` bytes, or fewer at the end of the file. Raises OSError."""
     data = disk.pread(fd, size, offset)
     if len(data) == size:
         return data

@@ -1,7 +1,6 @@
-"""Any file of a node as readable lines, for people with a problem.
+"""Prints a node's files as text, for troubleshooting.
 
-Damage does not stop it before everything readable has been shown: a log is shown up to the first
-bad byte, and the last line says what is there and where.
+A damaged file is shown up to its first bad byte. The last line then says what is wrong and where.
 """
 
 from __future__ import annotations
@@ -35,10 +34,10 @@ _NAMES = {
 
 
 def lines(path: str, disk: Disk = OS_DISK) -> Iterator[str]:
-    """Readable lines for a log segment, a snapshot or the original pyraft's snapshot text.
+    """Yield the lines for a log segment, a snapshot, or a snapshot of the original pyraft.
 
-    Raises StorageError when the file cannot be read or is none of these. Damage inside a file
-    does not raise: it is a line that begins with DAMAGED, and the last one.
+    Raises StorageError if the file is unreadable or none of these. Damage does not raise; the
+    output then ends with a line that starts with DAMAGED.
     """
     try:
         fd = disk.open(path)
@@ -108,7 +107,7 @@ def _group_lines(data: bytes, group: Group) -> Iterator[str]:
 
 
 def _content(record: bytes) -> Iterator[str]:
-    """What is inside a record, a line each."""
+    """Yield one line for each command or membership in a record."""
     kind = header(record).kind
     if kind == KIND_COMMANDS:
         for worker, words in decode_record(record):
@@ -168,14 +167,14 @@ def _read_all(path: str, disk: Disk) -> bytes:
 
 
 def shown_word(word: Any) -> str:
-    """A word as a person would type it; anything unusual as Python shows it."""
+    """Format a word as it would be typed, or with `repr` if it is unusual."""
     text = str(word)
     plain = isinstance(word, (str, int, float)) and text.isprintable() and " " not in text
     return text if plain and text else repr(word)
 
 
 def one_line(text: str, lead: str = "") -> str:
-    """One line of bounded length: the text, or its beginning and how long it is."""
+    """Escape a text, and shorten it if necessary, adding its full length."""
     text = (
         text.encode("ascii", "backslashreplace").decode("ascii") if not text.isprintable() else text
     )

@@ -1,31 +1,32 @@
-"""One group of log records as it lies in a segment, and what its bytes prove.
+"""The on-disk format of a group of log records, and how to tell torn writes from damage.
 
-A segment is a file of fixed length, full of zeros and durable before it gets its name:
+A segment is a fixed-length file that is zero-filled and synced before it gets its name:
 
     SEGMENT record | group | group | ... | zeros
 
-A group is what one write puts there, and counts as a whole or not at all:
+Each write appends one group, which is valid either completely or not at all:
 
     STATE record | records, each padded with zeros to 8 bytes | trailer, 8 bytes of A5
 
-The STATE record says: term, vote, commit; how many bytes of this segment were known to be durable
-when it was written; the start number of the writer; how long the group is. It also repeats
-where it belongs (incarnation, segment sequence, offset), so that a copy of it elsewhere, say
-inside a value, proves nothing.
+The STATE record holds the term, vote and commit index, the writer's start number, the group's
+length, and how much of the segment was known to be durable at the time. It also holds its own
+location (incarnation, segment sequence, offset), so a copy inside a user's value is never mistaken
+for the real thing.
 
-The question this file answers is whether bad bytes are *torn* (a crash interrupted a write that no
-one was told of) or *damaged* (they were acknowledged and are now wrong). A disk writes sectors of
-512 bytes whole or not at all, and what was not written here is zeros. So a torn group shows at
-least one sector, or part of one at its ends, that is all zeros. To let nothing else look like
-that, the writer sees to it that the parts at both ends of a group cannot be zeros (its first eight
-bytes hold a length and a checksum, its last eight the trailer), and lists in the STATE record the
-full sectors that hold zeros, or one byte short of zeros, by right. So one changed byte in a group
-can never pass for a torn write. What no single copy can tell from a torn write is a last group
-whose whole sector came back as zeros; the next group or `Wal.seal` closes that gap, because it
-claims the bytes before it.
+Bad bytes are either *torn* (a crash interrupted a write that was never acknowledged) or *damaged*
+(they were acknowledged and have changed since). A disk writes each 512-byte sector completely or
+not at all, and unwritten sectors are zero. So a torn group has an all-zero sector, or an all-zero
+partial sector at one of its ends. The writer makes sure that nothing else looks like that:
 
-Groups are made by `_entry.seal_group`, in compiled code, since every write makes one; they are read
-here, when a log is opened.
+  - A group starts with a length and a checksum and ends with the trailer, so neither end is zero.
+  - The STATE record lists the full sectors that really are all zero, or zero except for one byte.
+
+A single changed byte can therefore never pass for a torn write. One case stays ambiguous: a whole
+sector of the last group reads back as zeros. The next group or `Wal.seal` closes that gap by
+recording that the earlier bytes were durable.
+
+`_entry.seal_group` builds groups in compiled code, because every write needs one. This module
+parses them when a log is opened.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ _STATE_MARK = bytes((KIND_STATE, VERSION, 0, 0))  # the last four bytes of a STA
 
 
 class HardState(NamedTuple):
-    """What must survive a crash beside the entries; `vote` is "" where none was given."""
+    """The Raft state that must survive a crash. `vote` is "" if the node has not voted."""
 
     term: int
     vote: str
@@ -71,7 +72,7 @@ class HardState(NamedTuple):
 
 
 class State(Protocol):
-    """What a group needs of a hard state; `vote` is "" where none was given. Never changed."""
+    """A read-only view of a hard state. `vote` is "" if the node has not voted."""
 
     @property
     def term(self) -> int: ...
@@ -82,7 +83,7 @@ class State(Protocol):
 
 
 class Identity(NamedTuple):
-    """Whose log this is."""
+    """The cluster and node that a log belongs to."""
 
     cluster: int
     nid: str
@@ -100,7 +101,7 @@ class Head(NamedTuple):
 
 
 class Group(NamedTuple):
-    """A whole group: where it lies, what its STATE says, and where its records are."""
+    """An intact group: its location, the content of its STATE record, and its records' offsets."""
 
     offset: int
     end: int
@@ -111,9 +112,10 @@ class Group(NamedTuple):
 
 
 class Broken(NamedTuple):
-    """No whole group begins at `offset`, though something is there.
+    """There are data at `offset`, but no intact group.
 
-    `blank` is true if a part that must not be zeros is: the mark of a write cut short.
+    `blank` is true if a part that cannot be zero is all zeros, which indicates an interrupted
+    write.
     """
 
     offset: int
@@ -132,12 +134,12 @@ class _State(NamedTuple):
 
 
 def padded(length: int) -> int:
-    """`length` rounded up to the alignment of records."""
+    """Round `length` up to the record alignment."""
     return -(-length // ALIGN_BYTES) * ALIGN_BYTES
 
 
 def encode_head(head: Head) -> bytes:
-    """The SEGMENT record, padded."""
+    """Encode and pad the SEGMENT record."""
     identity = head.identity
     payload = packb(
         {
@@ -159,12 +161,12 @@ def encode_head(head: Head) -> bytes:
 
 
 def decode_head(data: bytes) -> tuple[Head, int]:
-    """The SEGMENT record at the start of `data`, and where the first group begins.
+    """Decode the SEGMENT record at the start of `data`; also return the first group's offset.
 
-    Raises StorageError with the reason (no path) when there is none, NewerFile for another format.
+    Raises StorageError (without a path) if there is none, or NewerFile for an unknown format.
     """
     if len(data) < HEADER_SIZE or not verify(data, 0):
-        raise StorageError("its first record is not whole")
+        raise StorageError("its first record is incomplete or corrupt")
     found = header(data, 0)
     if found.kind != KIND_SEGMENT:
         raise StorageError("it does not begin with a segment record")
@@ -183,7 +185,7 @@ def decode_head(data: bytes) -> tuple[Head, int]:
             int(values["size"]),
         )
     except (ProtocolError, KeyError, TypeError, ValueError) as error:
-        raise StorageError(f"its segment record cannot be understood ({error})") from error
+        raise StorageError(f"its segment record is malformed ({error})") from error
     return head, padded(found.length)
 
 
@@ -195,9 +197,9 @@ def encode_group(
     durable_offset: int,
     records: Sequence[bytes],
 ) -> tuple[bytes, list[int]]:
-    """One group that will lie at `offset` of the segment `head`.
+    """Encode a group to be written at `offset` of the segment `head`.
 
-    Returns its bytes, and where in the segment each of `records` will lie.
+    Returns its bytes and each record's offset in the segment.
     """
     return seal_group(
         records,
@@ -213,13 +215,13 @@ def encode_group(
 
 
 def parse_group(data: bytes, head: Head, offset: int) -> Group | Broken | None:
-    """What begins at `offset` of a segment read whole into `data`; None: nothing but zeros."""
+    """Parse the group at `offset` of a whole segment. Returns None if only zeros remain."""
     if len(data) - offset < HEADER_SIZE:
         return None if not any(data[offset:]) else Broken(offset, "no room for a record", False)
     if not any(data[offset : offset + HEADER_SIZE]):
         if data.count(0, offset) == len(data) - offset:
             return None
-        return Broken(offset, "nothing is here but something behind it", True)
+        return Broken(offset, "a zeroed header is followed by data", True)
     state = _parse_state(data, head, offset)
     if isinstance(state, Broken):
         return state
@@ -232,12 +234,12 @@ def parse_group(data: bytes, head: Head, offset: int) -> Group | Broken | None:
     behind = records[-1][0] + padded(records[-1][1].length) if records else begin
     if len(records) == count and behind + ALIGN_BYTES == end and data[behind:end] == TRAILER:
         return Group(offset, end, state.state, state.start, state.durable_offset, records)
-    reason = f"record {len(records) + 1} of {count} in the group is not whole"
+    reason = f"record {len(records) + 1} of {count} in the group is incomplete or corrupt"
     return Broken(offset, reason, _has_blank_part(data, begin, end, state.blanks))
 
 
 def claims_beyond(data: bytes, head: Head, offset: int) -> int | None:
-    """Where a STATE record behind `offset` says that bytes behind `offset` were durable."""
+    """Find a later STATE record that proves that the bytes at `offset` were once durable."""
     hit = data.find(_STATE_MARK, offset)
     while hit >= 0:
         at = hit + len(_STATE_MARK) - HEADER_SIZE
@@ -250,17 +252,17 @@ def claims_beyond(data: bytes, head: Head, offset: int) -> int | None:
 
 
 def _parse_state(data: bytes, head: Head, offset: int) -> _State | Broken:
-    """The STATE record at `offset`, if it is whole and belongs there."""
+    """Parse the STATE record at `offset`, checking that it is intact and belongs there."""
     found = header(data, offset)
     if not verify(data, offset):
         end = offset + HEADER_SIZE
         if found.length == found.time_ms and HEADER_SIZE < found.length <= _STATE_BYTES_MAX:
             end = offset + found.length
         blank = _has_blank_part(data, offset, end, [])
-        return Broken(offset, "the group's state record is not whole", blank)
+        return Broken(offset, "the group's state record is incomplete or corrupt", blank)
     place = (found.kind, found.origin, found.start, found.batch)
     if place != (KIND_STATE, head.identity.incarnation, head.sequence, offset):
-        return Broken(offset, "a record is here that belongs elsewhere", False)
+        return Broken(offset, "a record belongs elsewhere", False)
     try:
         values: Any = unpackb(data[offset + HEADER_SIZE : offset + found.length])
         term, vote, commit, durable_offset, start, body_bytes, blanks, _ = values
@@ -268,11 +270,11 @@ def _parse_state(data: bytes, head: Head, offset: int) -> _State | Broken:
         pairs = list(zip(blanks[::2], blanks[1::2], strict=True))
         return _State(HardState(term, vote, commit), start, durable_offset, end, pairs)
     except (ProtocolError, TypeError, ValueError) as error:
-        return Broken(offset, f"a state record cannot be understood ({error})", False)
+        return Broken(offset, f"a state record is malformed ({error})", False)
 
 
 def _walk(data: bytes, offset: int, end: int) -> Iterator[tuple[int, Header]]:
-    """The whole records from `offset` on, until `end` or the first that is not whole."""
+    """Yield the records from `offset` up to `end`, stopping at the first bad one."""
     while end - offset >= HEADER_SIZE and verify(data, offset):
         found = header(data, offset)
         behind = offset + padded(found.length)
@@ -283,7 +285,7 @@ def _walk(data: bytes, offset: int, end: int) -> Iterator[tuple[int, Header]]:
 
 
 def _has_blank_part(data: bytes, begin: int, end: int, blanks: list[tuple[int, int]]) -> bool:
-    """Is some sector, as far as it lies in `begin`..`end`, all zeros and not so by right?"""
+    """Whether a sector's part in `begin`..`end` is all zeros without being listed in `blanks`."""
     offset = begin
     while offset < end:
         sector = offset // SECTOR_BYTES

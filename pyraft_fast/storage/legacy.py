@@ -1,10 +1,12 @@
-"""The original pyraft's snapshot text, read without executing any of it.
+"""Reads snapshots of the original pyraft without executing them.
 
-The original wrote `str(data)`: a Python dict with the users' keys, its own numbers under `_META_`
-(or none) and a dict of deadlines under `ttl`. It read that back by evaluating it. Here the text
-must be made of literals only (strings, numbers, bytes, tuples, lists, dicts, sets, True, False,
-None); anything else, such as an object the original could write but never restore, is refused with
-its place. The keys `_META_` and `ttl` are the original's own and do not become items.
+The original wrote `str(data)` and evaluated it to read it back. The text is a Python dict with the
+user's keys, optional metadata under `_META_`, and deadlines under `ttl`. Those two keys do not
+become items.
+
+Only literals are accepted here: strings, numbers, bytes, tuples, lists, dicts, sets, True, False
+and None. Anything else, such as an object that the original could write but never restore, is
+rejected with its position.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ TTL_KEY = "ttl"
 
 
 class LegacySnapshot(NamedTuple):
-    """Items by key, deadlines by key in epoch seconds, and the original's own numbers."""
+    """Items and deadlines (in epoch seconds) by key, and the original's metadata."""
 
     items: dict[Any, Any]
     ttl: dict[Any, float]
@@ -29,9 +31,9 @@ class LegacySnapshot(NamedTuple):
 
 
 def read(path: str) -> LegacySnapshot:
-    """Read the original's snapshot from a file.
+    """Read a pyraft snapshot from a file.
 
-    Raises StorageError: not readable, longer than LEGACY_BYTES_MAX, or not such a text.
+    Raises StorageError if it is unreadable, malformed or longer than LEGACY_BYTES_MAX.
     """
     try:
         size = os.path.getsize(path)
@@ -72,12 +74,12 @@ def parse(text: str) -> LegacySnapshot:
     deadlines: dict[Any, float] = {}
     for key, deadline in ttl.items():
         if isinstance(deadline, bool) or not isinstance(deadline, (int, float)):
-            raise StorageError(f"not a snapshot of pyraft: the deadline of {key!r} is no number")
+            raise StorageError(f"not a snapshot of pyraft: the deadline of {key!r} is not a number")
         deadlines[key] = float(deadline)
     return LegacySnapshot(data, deadlines, meta)
 
 
 def _plain(error: ValueError) -> str:
-    """What `literal_eval` complains of, without the address of a syntax tree."""
+    """Return the message of `literal_eval` without the memory address in it."""
     text = str(error)
     return "something in it is not a literal" if "malformed node" in text else text

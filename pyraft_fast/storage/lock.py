@@ -1,7 +1,7 @@
-"""The lock of a node's files: whoever holds it may write them, and nobody else.
+"""The lock that a process must hold to write a node's files.
 
-It is an flock, so the kernel gives it back when the last process that holds it is gone; the pid in
-the file is only for the message.
+It is an flock, so the kernel releases it when its last holder exits. The pid in the file is used
+only in error messages.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Final
 from pyraft_fast.errors import StartError
 from pyraft_fast.storage.names import lock_name
 
-LOCK_SECONDS: Final = 2.0  # how long a node that stops may still hold its folder
+LOCK_SECONDS: Final = 2.0  # how long to wait for a stopping node to release its folder
 LOCK_POLL_SECONDS: Final = 0.05
 ELSEWHERE: Final = "stop it, or use another folder or node id"
 
@@ -29,11 +29,10 @@ def lock_folder(
     advice: str = ELSEWHERE,
     traceless: bool = False,
 ) -> int:
-    """Take the lock of this node's files; returns the descriptor that holds it.
+    """Lock a node's files and return the descriptor that holds the lock.
 
-    `traceless` leaves the folder as it is, byte for byte; -1 is returned where there is no lock
-    file, for then nobody holds it. Raises StartError naming the folder, the pid that holds the
-    lock where the file tells, and `advice`.
+    With `traceless`, the folder is left unchanged, and -1 is returned if it has no lock file.
+    Raises StartError with the folder, the holder's pid if known, and `advice`.
     """
     path = os.path.join(folder, lock_name(nid))
     try:
@@ -62,7 +61,7 @@ def lock_folder(
                 ) from None
         time.sleep(LOCK_POLL_SECONDS)
     if not traceless:
-        with contextlib.suppress(OSError):  # the text is only for people
+        with contextlib.suppress(OSError):  # the pid is only informational
             os.ftruncate(fd, 0)
             os.pwrite(fd, f"{os.getpid()}\n".encode("ascii"), 0)
     return fd

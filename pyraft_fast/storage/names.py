@@ -1,27 +1,27 @@
-"""How the files of a node are called, and which file is which.
+"""Builds and parses the names of a node's files.
 
-All files of a node lie in one folder and begin with `raft_<nid>_`; the node id is quoted so that
-`_`, `/` and `.`-tricks in it cannot make two nodes share a name or a file leave the folder:
+All files of a node are in one folder. The node id is quoted, so `_`, `/` or `.` in an id cannot
+make two nodes share a name or put a file outside the folder.
 
     raft_<nid>_<first index, 10 digits>.log            a log segment
-    raft_<nid>_<first index, 10 digits>.<sequence>.log the same, where that name was taken
+    raft_<nid>_<first index, 10 digits>.<sequence>.log the same, if that name was taken
     raft_<nid>_<epoch seconds>_<index>.dat             a snapshot
-    raft_<nid>_<epoch seconds>_<index>.dat.tmp         a snapshot while it is written
-    raft_<nid>_<number>.log.tmp                        a segment while it is made
-    raft_<nid>_<index>_<term>_<bytes>.part             a snapshot while it is received
-    raft_<nid>.load                                    a backup that a new cluster begins with
-    raft_<nid>.restore                                 says that `restore` put it there, and which
-    raft_<nid>_....dat.kept                            a snapshot from before the node's cluster
-    raft_<nid>.lock                                    held while the node runs
-    raft_<nid>.program                                 with which program the log was run
+    raft_<nid>_<epoch seconds>_<index>.dat.tmp         a snapshot being written
+    raft_<nid>_<number>.log.tmp                        a segment being prepared
+    raft_<nid>_<index>_<term>_<bytes>.part             a snapshot being received
+    raft_<nid>.load                                    the backup that a new cluster starts from
+    raft_<nid>.restore                                 which backup `restore` put there
+    raft_<nid>_....dat.kept                            a snapshot that predates the node's cluster
+    raft_<nid>.lock                                    locked while the node runs
+    raft_<nid>.program                                 which program applied the log
+    raft_<nid>.clock                                   the log's time, relative to this boot
     raft_<nid>.users                                   the users as the node last knew them
-    raft_<nid>.clock                                   which time it is, on this machine as it runs
-    raft_<nid>.recover/                                new files that `recover` makes
-    raft_<nid>.recover-out, raft_<nid>.recover-in      it puts these in place of the old ones
-    before-recover-<nid>-<time>/                       the old ones
+    raft_<nid>.recover/                                the new files that `recover` builds
+    raft_<nid>.recover-out, raft_<nid>.recover-in      its progress in swapping them in
+    before-recover-<nid>-<time>/                       the files that it replaced
 
-Names only help people and listings. The order of segments is decided by the sequence number
-inside them: after a truncation two segments may well begin with the same index.
+Segments are ordered by the sequence number inside them, not by name. After a truncation, two
+segments can start at the same index.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ _RECOVER_MARK = re.compile(r"raft_([^_]+)\.recover-(?:out|in)", re.ASCII)
 
 
 class SegmentName(NamedTuple):
-    """What a segment's file name tells; `sequence` is 0 when the plain name was free."""
+    """A parsed segment name. `sequence` is 0 if the plain name was free."""
 
     name: str
     nid: str
@@ -59,7 +59,7 @@ class SegmentName(NamedTuple):
 
 @dataclass(frozen=True)
 class SnapshotName:
-    """What a snapshot's file name tells; sorting by `(index, epoch_seconds)` is by age."""
+    """A parsed snapshot name. Sorting by `(index, epoch_seconds)` puts the oldest first."""
 
     name: str
     nid: str
@@ -69,7 +69,7 @@ class SnapshotName:
 
 @dataclass(frozen=True)
 class PartialName:
-    """What the name of a half received snapshot tells."""
+    """The parsed name of a partly received snapshot."""
 
     name: str
     nid: str
@@ -79,9 +79,9 @@ class PartialName:
 
 
 def quoted(nid: str) -> str:
-    """The node id as it stands in file names: no `/`, no `_`, never `.` or `..` alone.
+    """Quote a node id for use in a file name; the result has no `/` or `_`.
 
-    Raises StorageError for an empty id or one longer than `NID_BYTES_MAX` bytes.
+    Raises StorageError if the id is empty or longer than `NID_BYTES_MAX` bytes.
     """
     if not nid or len(nid.encode("utf-8", "surrogateescape")) > NID_BYTES_MAX:
         raise StorageError(f"a node id has 1 to {NID_BYTES_MAX} bytes, not {nid!r}")
@@ -89,12 +89,12 @@ def quoted(nid: str) -> str:
 
 
 def unquoted(text: str) -> str:
-    """The node id behind `quoted(nid)`."""
+    """Reverse `quoted`."""
     return unquote(text, errors="surrogateescape")
 
 
 def prefix(nid: str) -> str:
-    """How the name of every file of this node begins (the lock file's apart)."""
+    """The common prefix of a node's segments and snapshots."""
     return f"raft_{quoted(nid)}_"
 
 
@@ -115,17 +115,17 @@ def partial_name(nid: str, index: int, term: int, total_bytes: int) -> str:
 
 
 def temporary_segment_name(nid: str, number: int) -> str:
-    """The name of a segment that is being made; `number` tells apart what one process makes."""
+    """The name of a segment being prepared; `number` is unique within a process."""
     return f"{prefix(nid)}{number}{LOG}{TEMPORARY}"
 
 
 def clock_name(nid: str) -> str:
-    """The name of the file that says which time it is on this machine as it runs."""
+    """The name of the file that relates the log's time to this machine's current boot."""
     return f"raft_{quoted(nid)}.clock"
 
 
 def program_name(nid: str) -> str:
-    """The name of the file that says with which program the node has run its log."""
+    """The name of the file that records which program applied the log."""
     return f"raft_{quoted(nid)}.program"
 
 
@@ -135,12 +135,12 @@ def users_name(nid: str) -> str:
 
 
 def load_name(nid: str) -> str:
-    """The name of a backup that a new cluster begins with."""
+    """The name of the backup that a new cluster starts from."""
     return f"raft_{quoted(nid)}.load"
 
 
 def restore_name(nid: str) -> str:
-    """The name of the file that says which backup `restore` has put beside the node's files."""
+    """The name of the file that records which backup `restore` put in the folder."""
     return f"raft_{quoted(nid)}.restore"
 
 
@@ -160,7 +160,7 @@ def recover_folder_name(nid: str) -> str:
 
 
 def recover_marks(nid: str) -> tuple[str, str]:
-    """The files that say how far `recover` is: the old files go out, the new ones come in."""
+    """The names that mark the two phases of `recover`: old files out, then new files in."""
     return f"raft_{quoted(nid)}.recover-out", f"raft_{quoted(nid)}.recover-in"
 
 
@@ -176,7 +176,7 @@ def backup_folder_name(nid: str, time_text: str) -> str:
 
 
 def parse_segment(name: str) -> SegmentName | None:
-    """What `name` says if it is a segment's, else None."""
+    """Parse a segment's name; returns None for any other name."""
     match = _SEGMENT.fullmatch(name)
     if match is None:
         return None
@@ -184,7 +184,7 @@ def parse_segment(name: str) -> SegmentName | None:
 
 
 def parse_snapshot(name: str) -> SnapshotName | None:
-    """What `name` says if it is a snapshot's, else None."""
+    """Parse a snapshot's name; returns None for any other name."""
     match = _SNAPSHOT.fullmatch(name)
     if match is None:
         return None
@@ -192,7 +192,7 @@ def parse_snapshot(name: str) -> SnapshotName | None:
 
 
 def parse_partial(name: str) -> PartialName | None:
-    """What `name` says if it is a half received snapshot's, else None."""
+    """Parse a partly received snapshot's name; returns None for any other name."""
     match = _PARTIAL.fullmatch(name)
     if match is None:
         return None
@@ -218,17 +218,17 @@ def snapshots(names: list[str], nid: str) -> list[SnapshotName]:
 
 
 def temporary_segments(names: list[str], nid: str) -> list[str]:
-    """Half made segments of this node among `names`; they never held anything of worth."""
+    """This node's unfinished segments among `names`. They never contain data."""
     return _leftovers(names, nid, LOG + TEMPORARY)
 
 
 def temporary_snapshots(names: list[str], nid: str) -> list[str]:
-    """Half written snapshots of this node among `names`."""
+    """This node's partly written snapshots among `names`."""
     return _leftovers(names, nid, SNAPSHOT + TEMPORARY)
 
 
 def partials(names: list[str], nid: str) -> list[PartialName]:
-    """Half received snapshots of this node among `names`."""
+    """This node's partly received snapshots among `names`."""
     return [parsed for name in names if (parsed := parse_partial(name)) and parsed.nid == nid]
 
 

@@ -1,8 +1,8 @@
-"""Files that hold nothing needed any more, on their way out.
+"""A queue of obsolete files to delete.
 
-Deleting takes milliseconds each on a busy disk, so it is not done where writes wait. It is done
-oldest first, each durably before the next: whenever the power goes, what is left of them is their
-newest part, without a gap to what is kept.
+A deletion takes milliseconds on a busy disk, so it is kept off the write path. Files are deleted
+oldest first, and the folder is synced after each one. A power failure therefore never leaves a gap
+in the log.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pyraft_fast.storage.disk import Disk, failed
 
 
 class OldFiles:
-    """Paths to be deleted, oldest first. Any thread; only one deletes at a time."""
+    """Paths to delete, oldest first. Thread-safe; only one thread deletes at a time."""
 
     def __init__(self, disk: Disk, sync_folder: Callable[[], None]) -> None:
         self._disk = disk
@@ -24,7 +24,7 @@ class OldFiles:
         self._deleting = threading.Lock()
 
     def add(self, paths: Iterable[str]) -> None:
-        """Nobody needs these; they are newer than those before."""
+        """Queue files, which must be newer than those already queued."""
         self._paths.extend(paths)
 
     @property
@@ -33,7 +33,7 @@ class OldFiles:
         return bool(self._paths)
 
     def delete_all(self) -> None:
-        """Delete what there is. Raises StorageError; the rest is for another time."""
+        """Delete all queued files. On StorageError, the remaining ones stay queued."""
         with self._deleting:
             while self._paths:
                 path = self._paths[0]

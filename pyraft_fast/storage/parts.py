@@ -1,6 +1,6 @@
-"""Items of a snapshot as they were in the data: those written in parts are put together again.
+"""Reassembles snapshot items that were split into parts.
 
-Parts of an item follow each other, with nothing in between. A long value is unpacked in steps.
+The parts of an item are consecutive. Long values are decoded in steps.
 """
 
 from __future__ import annotations
@@ -10,14 +10,14 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._entry import Steps, unpackb
 
-STEP_BYTES: Final = 256 * 1024  # of a packed value; a longer one is unpacked in steps
+STEP_BYTES: Final = 256 * 1024  # longer encoded values are decoded in steps
 STEP_ELEMENTS: Final = 4096
 
 
 class Item(NamedTuple):
-    """One key: `code` names its type, `deadline_ms` is when it ends by the log's clock, or None.
+    """One key with its type code, value and optional deadline.
 
-    A negative one is of the wall clock.
+    A positive deadline is on the log's clock, a negative one on the wall clock.
     """
 
     key: Any
@@ -27,7 +27,7 @@ class Item(NamedTuple):
 
 
 def in_steps(packed: Any) -> Generator[None, None, Any]:
-    """The value of these bytes, with a pause after some elements. Raises ProtocolError."""
+    """Decode a value, yielding after every STEP_ELEMENTS elements. Raises ProtocolError."""
     steps = Steps(packed)
     while steps.step(STEP_ELEMENTS):
         yield
@@ -35,12 +35,12 @@ def in_steps(packed: Any) -> Generator[None, None, Any]:
 
 
 def hashable(key: Any) -> Any:
-    """A key as it was in the data: msgpack knows no tuples and gives back a list for one."""
+    """Turn a list key back into a tuple, since msgpack has no tuples."""
     return tuple(map(hashable, key)) if type(key) is list else key
 
 
 class Joiner:
-    """Takes parts one by one, as they lie in the chunks of a snapshot."""
+    """Joins parts in the order in which they appear in a snapshot's chunks."""
 
     __slots__ = ("_code", "_deadline_ms", "_key", "_parts", "_value")
 
@@ -53,15 +53,16 @@ class Joiner:
 
     @property
     def waits(self) -> bool:
-        """Whether an item has begun and is not whole."""
+        """Whether an item is still missing parts."""
         return self._parts > 0
 
     def items(
         self, chunk: Iterable[list[Any] | dict[str, str]]
     ) -> Iterator[Item | dict[str, str] | None]:
-        """What is whole with the items of a chunk, and None for pauses. Raises as `add`.
+        """Yield the items that this chunk completes, and None where the caller may pause.
 
-        Texts that come as a dict are passed on. Raises ProtocolError where a value is none.
+        Dicts of strings are passed through. Raises like `add`, or ProtocolError for a malformed
+        value.
         """
         whole: tuple[Any, Any, Any, Any] | None
         for item in chunk:
@@ -82,13 +83,12 @@ class Joiner:
                 yield None
             else:
                 yield from _long(*whole)
-                whole = None  # it may be large
+                whole = None  # free it early: it may be large
 
     def add(self, item: Any) -> tuple[Any, Any, Any, Any] | None:
-        """(key, type code, packed value, deadline) if this is the last part, else None.
+        """Add a part. After the last one, return (key, type code, encoded value, deadline).
 
-        Raises ValueError for a part out of its place and for any other item, TypeError for what
-        is no item.
+        Raises ValueError unless it is the next part, and TypeError if it is malformed.
         """
         if len(item) != 6:
             self.end()
@@ -111,7 +111,7 @@ class Joiner:
         return hashable(key), code, value, self._deadline_ms
 
     def end(self) -> None:
-        """No part comes here. Raises ValueError when one is missing."""
+        """Raise ValueError if an item is still missing parts."""
         if self.waits:
             raise ValueError(f"nothing follows {self._last()}")
 

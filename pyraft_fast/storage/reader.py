@@ -1,4 +1,4 @@
-"""Entries read from open segments by their remembered places."""
+"""Reads log entries from open segments, at their recorded positions."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyraft_fast.storage.disk import Disk, failed, read_exactly
 from pyraft_fast.storage.groups import Head
 from pyraft_fast.storage.segments import Positions, damaged
 
-READ_AHEAD_BYTES = 64 * 1024  # so that the last entry of a run mostly needs no second read
+READ_AHEAD_BYTES = 64 * 1024  # usually saves a second read for the last entry of a run
 
 
 class OpenSegment(NamedTuple):
@@ -30,10 +30,10 @@ def read_entries(
     hi: int,
     bytes_max: int,
 ) -> list[Entry]:
-    """Entries `lo` up to `hi` (excluded): at least one, then as many as `bytes_max` allows.
+    """Read entries `lo` to `hi - 1`: at least one, then as many as fit in `bytes_max`.
 
-    `files` are oldest first and without a gap. [] where `lo` is not in the log. Raises
-    DamagedFile, StorageError.
+    `files` must be consecutive, oldest first. Returns [] if `lo` is not in the log. Raises
+    DamagedFile or StorageError.
     """
     entries: list[Entry] = []
     if lo < positions.first:
@@ -60,9 +60,9 @@ def _read_run(
     bytes_max: int,
     anyhow: bool,
 ) -> list[Entry]:
-    """Entries from one segment with one read, as far as they lie close together and fit.
+    """Read as many neighbouring entries of one segment as fit, usually with a single read.
 
-    `anyhow`: one entry at least, however long.
+    With `anyhow`, return at least one entry, however long it is.
     """
     sequence, begin = positions.locate(lo)
     newest_sequence, newest_begin = positions.locate(hi - 1)
@@ -83,7 +83,7 @@ def _read_run(
         if found and at + length > len(data):
             break
         if not verify(data, at) or header(data, at).index != index:
-            raise damaged(file.path, offset, f"entry {index} is not whole any more")
+            raise damaged(file.path, offset, f"entry {index} is corrupt")
         bytes_max -= length
         found.append(Entry.from_record(data[at : at + length]))
     return found

@@ -1,15 +1,17 @@
-"""Reading a log back: which segments there are, what they hold, and where it ends.
+"""Reads a log back from disk and finds its end.
 
-A log is the segments of one node in the order of their sequence numbers, without a gap. Reading
-goes through all groups in that order: the last STATE wins; an entry whose index is already there
-replaces it and everything behind it; a RESET forgets all entries and lets the log go on behind a
-snapshot. The result is the same every time, and reading writes nothing: what has to be cut off is
-told to the caller.
+A log consists of a node's segments with consecutive sequence numbers. Their groups are read in
+order:
 
-Only the end of the last segment may be torn, because a segment is durable to its last byte before
-the next one gets its name. Everything else that is not as it was written raises `DamagedFile`: a
-node that has lost a vote or an entry it acknowledged must not take part, or the others count on
-something that is no longer there.
+  - The last STATE record wins.
+  - An entry with an index that already exists replaces that entry and all later ones.
+  - A RESET discards all entries, and the log continues after a snapshot.
+
+Reading is repeatable and writes nothing. The caller is told what to truncate.
+
+Only the end of the last segment can be torn, because a segment is fully synced before the next one
+gets its name. Any other change raises `DamagedFile`. A node that has lost a vote or an acknowledged
+entry must not rejoin, since the others still rely on it.
 """
 
 from __future__ import annotations
@@ -56,15 +58,16 @@ _OFFSET_BITS = 40
 
 
 class Recovered(NamedTuple):
-    """What a log held when it was opened.
+    """The content of a log when it was opened.
 
-    The log has entries `first`..`last`; it is empty when `last < first`. `last_term` is the term
-    of entry `last`, or of what was right before the log where it is empty (0: nothing was).
-    `reset` is the (index, term) of the snapshot the log was last restarted behind, None if never
-    or no longer known. `configs` are the membership entries among `first`..`last`. `start` is the
-    number of this opening, which is durable, and `before` that of the one before (0: none was).
-    `torn` tells in words what was cut off the end (bytes no one was promised), None if nothing was.
-    `fresh`: just made.
+    fresh        the log was just created
+    first, last  its entries; it is empty if `last < first`
+    last_term    the term of `last`; in an empty log, that of the preceding entry, or 0
+    reset        (index, term) of the snapshot at the last RESET, or None if none is known
+    configs      the membership entries in `first`..`last`
+    start        the number of this opening, already durable
+    before       the number of the previous opening, or 0
+    torn         a description of the unacknowledged bytes cut off the end, or None
     """
 
     fresh: bool
@@ -89,7 +92,7 @@ class Segment(NamedTuple):
 
 
 class Torn(NamedTuple):
-    """The end of the last segment, from `offset` on, is what a crash left of writes unsynced."""
+    """From `offset` on, the last segment holds the remains of writes interrupted by a crash."""
 
     path: str
     offset: int
@@ -100,11 +103,12 @@ class Torn(NamedTuple):
 
 
 class Positions:
-    """Where each entry `first`..`last` lies: eight bytes per entry, which has 64 or more on disk.
+    """The disk position of each entry in `first`..`last`.
 
-    Positions ascend with the index, since an entry written again takes everything behind it
-    along. Only deleting segments forgets them, however long the log grows while no snapshot can
-    be written: an entry without a place would be as good as lost.
+    A position takes 8 bytes, and its entry at least 64 on disk. Positions increase with the index,
+    because overwriting an entry discards all later ones. They are dropped only when their segment
+    is deleted, even if the log grows long without a snapshot: an entry without a position cannot be
+    read.
     """
 
     __slots__ = ("_cells", "first")
@@ -119,7 +123,7 @@ class Positions:
         return self.first + len(self._cells) - 1
 
     def put(self, index: int, sequence: int, offsets: Sequence[int]) -> None:
-        """Entries from `index` on lie at `offsets` of segment `sequence`; forgets those behind."""
+        """Record `offsets` in segment `sequence` for entries from `index` on; drop later ones."""
         if not offsets:
             return
         cells = self._cells
@@ -130,7 +134,7 @@ class Positions:
             cells.append(base | offset)
 
     def _cut(self, index: int) -> None:
-        """Forget entry `index`, which comes again, and all behind it."""
+        """Drop entry `index`, which is being overwritten, and all later ones."""
         if index > self.last + 1:
             raise broken("no gap in the log", index, self.last)
         if index <= self.first:
@@ -144,7 +148,7 @@ class Positions:
         del self._cells[:]
 
     def forget_below(self, index: int) -> None:
-        """Forget entries below `index`, as many as there are."""
+        """Forget any entries below `index`."""
         count = min(max(index - self.first, 0), len(self._cells))
         del self._cells[:count]
         self.first += count
@@ -160,8 +164,10 @@ class Positions:
 
 
 class LogOnDisk(NamedTuple):
-    """A log as `read_log` found it. `end` is where the last good group of the last segment ends,
-    `durable` up to where that segment is proven to have been synced.
+    """The result of `read_log`.
+
+    In the last segment, the last good group ends at `end`, and the bytes up to `durable` are known
+    to have been synced.
     """
 
     segments: list[Segment]
@@ -177,22 +183,22 @@ class LogOnDisk(NamedTuple):
 
 
 def damaged(path: str, offset: int, reason: str) -> DamagedFile:
-    """The error that stops a node, with what its operator should do."""
+    """Build the error for a damaged log, with instructions for the operator."""
     return DamagedFile(
         f"{path} is damaged at offset {offset}: {reason}. The node may have acknowledged what is "
-        "lost here, so it must not go on. Check the disk, and whether files of another time were "
-        "copied to these; `pyraft-fast dump` shows what is in them. Then move all files of this "
+        "lost here, so it must stop. Check the disk, and whether files from an older copy were "
+        "mixed in; `pyraft-fast dump` shows their content. Then move all files of this "
         "node out of its folder and start it again with -e: the cluster takes it back as a new "
-        "member and gives it all data. Do not put back an old copy, it would not know the votes "
-        "given since."
+        "member and gives it all data. Do not put back an old copy: it would lack the votes "
+        "cast since then."
     )
 
 
 def find_segments(disk: Disk, folder: str, nid: str) -> list[Segment]:
-    """The segments of a node's log, oldest first; [] if it has none.
+    """List a node's log segments, oldest first.
 
-    Raises StorageError, also for another node's log, DamagedFile for a segment without a head or a
-    missing one, and NewerFile.
+    Raises DamagedFile if a segment or its header is missing, NewerFile for an unknown format, and
+    StorageError if the log is unreadable or belongs to another node.
     """
     try:
         listed = names.segments(disk.listdir(folder), nid)
@@ -211,7 +217,7 @@ def find_segments(disk: Disk, folder: str, nid: str) -> list[Segment]:
             raise damaged(newer.path, 0, f"it belongs to another log than {older.path}")
     if found and (other := found[-1].head.identity.nid) != nid:
         raise StorageError(
-            f"{found[-1].path} is of the log of node {other}, under another name. The files of one "
+            f"{found[-1].path} belongs to the log of node {other} but was renamed. Files of one "
             "node cannot become those of another: a new node begins with an empty folder"
         )
     return found
@@ -279,9 +285,10 @@ def read_log(disk: Disk, folder: str, nid: str) -> LogOnDisk | None:
 
 
 def is_blank(disk: Disk, folder: str, nid: str) -> bool:
-    """Is the log one that never got beyond its making? Then it promised nothing to anybody.
+    """Whether the log was created but never used, so that no other node relies on it.
 
-    Only looks: a torn end is cut where the log is opened, which reports it. Raises as `read_log`.
+    This changes nothing; a torn end is truncated and reported when the log is opened. Raises like
+    `read_log`.
     """
     segments = find_segments(disk, folder, nid)
     if len(segments) != 1 or segments[0].head.sequence != 1:
@@ -297,7 +304,7 @@ class _Replay:
         self.positions = Positions(oldest.first_index)
         self.state = HardState(0, "", 0)
         self.last_term = oldest.last_term
-        self._is_bare = True  # no record yet: where the log begins is known from heads alone
+        self._is_bare = True  # no record yet, so only the headers tell where the log starts
         self.reset: tuple[int, int] | None = None
         self.configs: list[Entry] = []
         self.start = 0
@@ -324,15 +331,15 @@ class _Replay:
             raise damaged(segment.path, segment.begin, "its first group is missing")
 
     def _judge(self, data: bytes, segment: Segment, broken: Broken, last: bool) -> Torn:
-        """Torn, or raise DamagedFile."""
+        """Return Torn if an interrupted write explains a bad group, or raise DamagedFile."""
         if not last:
-            reason = f"{broken.reason}, and the log goes on in a newer file"
+            reason = f"{broken.reason}, and the log continues in a newer file"
         elif broken.offset == segment.begin:
             reason = broken.reason
         elif claim := claims_beyond(data, segment.head, broken.offset):
             reason = f"{broken.reason}, and a group at offset {claim} says it was synced"
         elif not broken.blank:
-            reason = f"{broken.reason}, and not in the way an interrupted write leaves it"
+            reason = f"{broken.reason}, which an interrupted write cannot explain"
         else:
             return Torn(segment.path, broken.offset, broken.reason)
         raise damaged(segment.path, broken.offset, reason)
@@ -367,9 +374,10 @@ class _Replay:
             self.configs.append(Entry.from_record(data[offset : offset + found.length]))
 
     def _was_to_replace(self, head: Head, index: int) -> bool:
-        """Was this segment begun for entries that replace others, and got later ones instead?
+        """Whether this segment was started to overwrite entries, but got later ones instead.
 
-        When the power goes before those are on the disk, the log goes on behind what they were to
-        replace; once the older segments are deleted, only these later entries tell where it begins.
+        Say the log ends at 9, and a segment is started to overwrite 7. If the power fails first,
+        the log continues at 10, although the header says 7. Once the older segments are deleted,
+        only entry 10 itself tells where the log starts.
         """
         return head.sequence > 1 and head.last_term == 0 and head.first_index < index

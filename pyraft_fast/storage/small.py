@@ -1,6 +1,7 @@
-"""Small files that are replaced as a whole: a checksum, then what they say.
+"""Small files with a checksum and one value, replaced atomically.
 
-One that cannot be read, or is not whole, says nothing: they hold only what a node can do without.
+An unreadable or damaged file counts as missing, so use them only for data that a node can do
+without.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ SMALL_BYTES_MAX: Final = 1 << 20
 
 
 def write_small(path: str, value: Any, disk: Disk = OS_DISK) -> bool:
-    """Put `value` in place of what the file said; False when the disk does not take it."""
+    """Replace the file's value. Returns False on a disk error."""
     data = packb([value])
     data = crc32c(data).to_bytes(CHECK_BYTES, "little") + data
     try:
@@ -39,7 +40,7 @@ def write_small(path: str, value: Any, disk: Disk = OS_DISK) -> bool:
 
 
 def read_small(path: str, disk: Disk = OS_DISK) -> Any:
-    """What the file says; None when it says nothing."""
+    """Return the file's value, or None if the file is missing or damaged."""
     try:
         fd = disk.open(path)
         try:

@@ -1,20 +1,18 @@
-"""Snapshot files: everything applied up to one index, written once and never changed.
+"""Snapshot files: the state up to one log index, written once and never changed.
 
     META record | CHUNK record ... | END record
 
-Records have the header of log records (length, checksum, kind). META says of which cluster, index
-and term the snapshot is; a CHUNK holds items [key, type code, value, deadline], the value packed by
-itself; END holds how many items there are and a checksum of
-all bytes before it, so that a file with a record missing, doubled or moved is refused as well.
+Records have the same header as log records (length, checksum, kind). META names the cluster, index
+and term. A CHUNK holds items [key, type code, value, deadline], with each value encoded separately.
+END holds the item count and a checksum of all earlier bytes, which detects missing, repeated and
+reordered records.
 
-What has no room in a record is written as several items [key, type code, part, deadline, number,
-more]: the parts, one behind the other, are the packed value; they are numbered from 0, the last has
-no more behind it, and only the first has the deadline. Readers are given the whole.
+A value that is too large for a record is split into items [key, type code, part, deadline, number,
+more]. Parts are numbered from 0. Only the first has the deadline, and `more` is false in the last.
+Readers get the joined value.
 
-A file gets its name when it is durable to its last byte, so under that name it is whole, or it was
-damaged later. It is never executed: items are plain msgpack.
-
-What a value means is the caller's business; here it only has to be encodable.
+A file gets its final name only after it is fully synced, so any defect in it is later damage. Items
+are plain msgpack and are never executed. Their meaning is up to the caller.
 """
 
 from __future__ import annotations
@@ -56,18 +54,20 @@ from pyraft_fast.storage.parts import Joiner
 
 MAGIC = "pyraft-fast snapshot"
 VERSION = 1
-VERSION_AGREED = 2  # of a cluster that has agreed on more than release 02851c3 knows
+VERSION_AGREED = 2  # includes an agreement, which release 02851c3 cannot read
 
 _SYNC_BYTES = 1 << 20
 
 
 class Meta(NamedTuple):
-    """What a snapshot says about itself before its items.
+    """A snapshot's header.
 
-    `membership` is `Membership.encode()`; `sessions` maps a node's incarnation to (start, last
-    batch applied); `time_ms` is the cluster clock; `keys` how many items the writer announced;
-    `digests` the running sums of the divergence guard (none in older files, and without guard);
-    `agreement` what commands mean behind it, as the serving side encodes it (b"": as at first).
+    time_ms     the cluster's clock
+    membership  from `Membership.encode()`
+    sessions    maps a node's incarnation to (start, last applied batch)
+    keys        the number of items that the writer announced
+    digests     the divergence guard's running sums; empty in older files or without the guard
+    agreement   the meaning of later commands, as encoded by serving; b"" for the initial one
     """
 
     cluster: int
@@ -83,10 +83,10 @@ class Meta(NamedTuple):
 
 @runtime_checkable
 class Keyed(Protocol):
-    """Items of two dicts, whose texts are encoded without a call, or even a touch, for each.
+    """Items given as two dicts, so that strings are encoded without a Python call or a write.
 
-    First come the entries of `data`, each with its deadline and what `freeze(key, value)` makes of
-    it: (type code, plain value); every text stays as it is, under one code. Then comes `rest()`.
+    The entries of `data` come first, each with its deadline and the (type code, plain value) from
+    `freeze(key, value)`. All strings share one code and are stored unchanged. `rest()` follows.
     """
 
     data: dict[Any, Any]
@@ -96,18 +96,18 @@ class Keyed(Protocol):
         """Type code and plain value of an entry."""
 
     def rest(self) -> Iterable[tuple[Any, int, Any, int | None]]:
-        """The items behind those of `data`."""
+        """The items that follow those of `data`."""
 
 
 class Found(NamedTuple):
-    """A snapshot whose every byte is right."""
+    """A snapshot that has been fully verified."""
 
     path: str
     meta: Meta
 
 
 def snapshot_path(folder: str, nid: str, epoch_seconds: int, index: int) -> str:
-    """Where a snapshot of everything up to `index`, taken at `epoch_seconds`, belongs."""
+    """The path for a snapshot up to `index`, taken at `epoch_seconds`."""
     return names.joined(folder, names.snapshot_name(nid, epoch_seconds, index))
 
 
@@ -123,14 +123,13 @@ def write_snapshot(
     disk: Disk = OS_DISK,
     look: Callable[[], None] | None = None,
 ) -> int:
-    """Write a snapshot durably under `path`; returns its size in bytes.
+    """Write a snapshot durably to `path`, and return its size in bytes.
 
-    Fit for a forked child: no threads, no logging. Memory is bounded by a record, one element of a
-    value, and the references in one value.
-    What it wrote is removed if it fails. The folder must be that of the final name. `look` is
-    called before each record: a writer may find that nobody wants the file any more.
+    This is safe in a forked child: it uses no threads or logging. It needs memory for one record,
+    one element and the references within one value. The temporary file is in the same folder, and
+    is removed on failure. `look` is called before each record, so that the caller can abort.
 
-    Raises SnapshotError naming the key that cannot be encoded, StorageError for the disk.
+    Raises SnapshotError with the key that cannot be encoded, or StorageError on a disk error.
     """
     temporary = path + names.TEMPORARY
     try:
@@ -147,7 +146,7 @@ def write_snapshot(
     except BaseException as error:
         if fd >= 0:
             disk.close(fd)
-        with contextlib.suppress(OSError):  # what went wrong first is what matters
+        with contextlib.suppress(OSError):  # report the original error
             disk.unlink(temporary)
         if isinstance(error, OSError):
             raise failed("write", path, error) from error
@@ -167,7 +166,7 @@ def _write_records(
         record = seal(kind, meta.index, meta.term, meta.time_ms, 0, 0, 0, number, payload)
         write_all(disk, fd, record, offset)
         offset += len(record)
-        if offset - synced >= _SYNC_BYTES:  # a large flush holds up the log's
+        if offset - synced >= _SYNC_BYTES:  # one large sync would delay the log's syncs
             disk.fdatasync(fd)
             synced = offset
         checksum = crc32c(record, checksum)
@@ -209,17 +208,17 @@ def _encode_meta(meta: Meta) -> bytes:
 
 
 def read_meta(path: str, disk: Disk = OS_DISK) -> Meta:
-    """The head of a snapshot alone, checked by itself. Raises StorageError, DamagedFile."""
+    """Read and verify only the header. Raises StorageError or DamagedFile."""
     for record in _records(path, disk):
         return _decode_meta(path, record)
     raise _damaged(path, 0, "it is empty")
 
 
 def read_items(path: str, disk: Disk = OS_DISK) -> Iterator[Item]:
-    """All items, streaming, in the order they were written.
+    """Yield all items in the order in which they were written.
 
-    Items come before the end of the file is checked: use none of them unless the iterator
-    finishes. Raises StorageError, DamagedFile.
+    The end of the file is verified last, so discard the items unless the iterator finishes. Raises
+    StorageError or DamagedFile.
     """
     return (item for item in items_in_steps(path, disk=disk) if isinstance(item, Item))
 
@@ -227,9 +226,9 @@ def read_items(path: str, disk: Disk = OS_DISK) -> Iterator[Item]:
 def items_in_steps(
     path: str, text_code: int = -1, disk: Disk = OS_DISK
 ) -> Iterator[Item | dict[str, str] | None]:
-    """As `read_items`, with a None now and then, so that no step takes long.
+    """Like `read_items`, but also yields None regularly so that the caller can pause.
 
-    Texts without a deadline come together, as a dict of key to text, if `text_code` is theirs.
+    Strings with the type code `text_code` and no deadline are yielded in bulk, as dicts.
     """
     joiner = Joiner()
     try:
@@ -238,7 +237,7 @@ def items_in_steps(
                 yield from joiner.items(Items(record[HEADER_SIZE:], text_code))
         joiner.end()
     except (ProtocolError, TypeError, ValueError) as error:
-        raise _damaged(path, 0, f"a chunk cannot be understood ({error})") from error
+        raise _damaged(path, 0, f"a chunk is malformed ({error})") from error
 
 
 def verify_snapshot(path: str, disk: Disk = OS_DISK) -> Meta:
@@ -253,9 +252,9 @@ def verify_snapshot(path: str, disk: Disk = OS_DISK) -> Meta:
 
 
 def newest_valid(folder: str, nid: str, disk: Disk = OS_DISK) -> tuple[Found | None, list[str]]:
-    """The newest snapshot whose every byte is right (or None), and a line per damaged one.
+    """Return the newest intact snapshot or None, and a message for each damaged one.
 
-    Raises StorageError when the folder or a file cannot be read at all, or is of a newer format.
+    Raises StorageError if the folder or a file is unreadable, or has a newer format.
     """
     complaints: list[str] = []
     for name in names.snapshots(_listed(folder, disk), nid):
@@ -267,7 +266,7 @@ def newest_valid(folder: str, nid: str, disk: Disk = OS_DISK) -> tuple[Found | N
             continue
         if meta.index == name.index:
             return Found(path, meta), complaints
-        complaints.append(f"{path}: it says it is of index {meta.index}")
+        complaints.append(f"{path}: its header has index {meta.index}")
     return None, complaints
 
 
@@ -278,14 +277,14 @@ def prune(
     kept: int = SNAPSHOTS_KEPT,
     disk: Disk = OS_DISK,
 ) -> list[str]:
-    """Delete all but the newest `kept` snapshots, and parts of those that are no news any more.
+    """Delete all but the newest `kept` snapshots, and obsolete partial ones.
 
-    The files at paths `besides` stay in any case. Returns the paths that went. Raises StorageError.
+    Paths in `besides` are always kept. Returns the deleted paths. Raises StorageError.
     """
     listed = _listed(folder, disk)
     known = names.snapshots(listed, nid)
     old = [found.name for found in known[kept:]]
-    if known:  # what it holds nobody will be sent, nor ask to go on with
+    if known:  # a transfer that is not newer than our snapshot will never resume
         old += [part.name for part in names.partials(listed, nid) if part.index <= known[0].index]
     stay = {os.path.basename(path) for path in besides}
     gone = [names.joined(folder, name) for name in old if name not in stay]
@@ -298,7 +297,10 @@ def prune(
 
 
 def remove_leftovers(folder: str, nid: str, disk: Disk = OS_DISK) -> list[str]:
-    """Delete half written snapshots; only while none is being written. Raises StorageError."""
+    """Delete partly written snapshots. Call only while none is being written.
+
+    Raises StorageError.
+    """
     try:
         gone = [
             names.joined(folder, name)
@@ -315,12 +317,12 @@ def remove_leftovers(folder: str, nid: str, disk: Disk = OS_DISK) -> list[str]:
 
 
 class PartialSnapshot:
-    """The snapshot (index, term) of `total_bytes` from a peer, as far as its chunks have arrived.
+    """A snapshot that is being received from a peer. Not thread-safe.
 
-    They lie in a `.part` file, so a transfer that was cut off goes on where it stopped, after a
-    restart too. Nothing in it is believed before `finish` has checked every byte. Opening one
-    removes the parts of other snapshots: there is one transfer at a time. One thread.
-    Methods raise StorageError when the disk fails; what arrived before is kept.
+    Chunks go to a `.part` file, so an interrupted transfer resumes, even after a restart. The
+    content is not trusted until `finish` has verified it. There is one transfer at a time, so
+    opening one deletes other partial files. On a disk error, methods raise StorageError and keep
+    the earlier chunks.
     """
 
     def __init__(
@@ -351,7 +353,7 @@ class PartialSnapshot:
             room_bytes = disk.room(folder)
         except OSError as error:
             raise failed("receive", self._path, error) from error
-        if room_bytes < total_bytes - self._offset:  # it must not take what the log has left
+        if room_bytes < total_bytes - self._offset:  # do not use up the log's space
             self.close()
             raise StorageError(
                 f"it has {total_bytes} bytes, and {room_bytes} are free in {folder}: make room "
@@ -365,8 +367,10 @@ class PartialSnapshot:
         return self._offset
 
     def write(self, offset: int, data: bytes | memoryview) -> bool:
-        """Take a chunk. False (nothing done) if it begins elsewhere than at `self.offset`, or is
-        longer than what is missing: tell the sender where to go on.
+        """Append a chunk.
+
+        Returns False and writes nothing if it does not start at `self.offset` or runs past the end.
+        The caller should then tell the sender where to resume.
         """
         if offset != self._offset or offset + len(data) > self.total_bytes:
             return False
@@ -378,28 +382,28 @@ class PartialSnapshot:
         return True
 
     def finish(self) -> str:
-        """Verify everything, make it durable, give it its name; returns the path.
+        """Verify, sync and rename the file, and return its path.
 
-        Raises DamagedFile when it is not the snapshot it should be: what arrived is removed, and
-        the transfer begins again at 0 with a new PartialSnapshot. So it is, with a StorageError,
-        when it cannot be read back, or not be synced: the system shows bytes that are lost then,
-        and would call them synced the next time.
+        Raises DamagedFile if it is not the expected snapshot, or StorageError if it cannot be read
+        or synced. In both cases the file is deleted, and a new PartialSnapshot must start from 0.
+        After a failed sync, the kernel would keep showing the lost bytes and report the next sync
+        as successful.
         """
         try:
             if self._offset != self.total_bytes:
                 raise DamagedFile(f"{self._path} has {self._offset} of {self.total_bytes} bytes")
             meta = verify_snapshot(self._path, self._disk)
             if (meta.index, meta.term) != (self.index, self.term):
-                raise DamagedFile(f"{self._path} is of index {meta.index}, term {meta.term}")
+                raise DamagedFile(f"{self._path} has index {meta.index}, term {meta.term}")
             self._disk.fdatasync(self._fd)
         except NewerFile:
-            raise  # it would come again as it is
+            raise  # a second transfer would bring the same file
         except (OSError, StorageError) as error:
             self.discard()
             if isinstance(error, OSError):
                 raise failed("sync", self._path, error) from error
             raise
-        # The name takes the time of the data: a receiver's own clock says nothing about it.
+        # Name the file after the time of its data, not of its arrival.
         path = snapshot_path(self._folder, self._nid, meta.time_ms // 1000, self.index)
         try:
             self.close()
@@ -453,15 +457,15 @@ def _read_record(disk: Disk, fd: int, path: str, offset: int, size: int) -> byte
         raise _damaged(path, offset, "it ends inside a record")
     length = header(head).length
     if not HEADER_SIZE <= length <= min(RECORD_BYTES_MAX, size - offset):
-        raise _damaged(path, offset, f"a record of {length} bytes cannot be there")
+        raise _damaged(path, offset, f"a record of {length} bytes does not fit")
     record = read_exactly(disk, fd, length, offset)
     if len(record) < length or not verify(record):
-        raise _damaged(path, offset, "a record is not whole")
+        raise _damaged(path, offset, "a record is incomplete or corrupt")
     return record
 
 
 def _checked_records(path: str, disk: Disk) -> Iterator[bytes]:
-    """META and all CHUNKs, then a check that they are all there, in order, and nothing else."""
+    """Yield META and the CHUNKs, then check that none is missing, misplaced or extra."""
     checksum = count = offset = 0
     end: bytes | None = None
     for record in _records(path, disk):
@@ -475,12 +479,12 @@ def _checked_records(path: str, disk: Disk) -> Iterator[bytes]:
             checksum = crc32c(record, checksum)
             count += header(record).count
         else:
-            raise _damaged(path, offset, f"a record of kind {kind} cannot be there")
+            raise _damaged(path, offset, f"a record of kind {kind} is out of place")
         offset += len(record)
     if end is None:
         raise _damaged(path, offset, "its end is missing")
     if not _is_end_of(end, count, checksum):
-        raise _damaged(path, offset - len(end), "it is not made of the records it was written of")
+        raise _damaged(path, offset - len(end), "its records do not match its final checksum")
 
 
 def _is_end_of(record: bytes, count: int, checksum: int) -> bool:
@@ -507,7 +511,7 @@ def _decode_meta(path: str, record: bytes) -> Meta:
     except NewerFile as error:
         raise too_new(path, error) from error
     except (StorageError, ProtocolError, KeyError, TypeError, ValueError) as error:
-        raise _damaged(path, 0, f"its head cannot be understood ({error})") from error
+        raise _damaged(path, 0, f"its head is malformed ({error})") from error
 
 
 def _damaged(path: str, offset: int, reason: str) -> DamagedFile:

@@ -1,8 +1,8 @@
-"""Making segments: files of full length, all zeros, durable, still without a name in the log.
+"""Preallocates log segments: full-length, zero-filled, synced files with temporary names.
 
-Zero-filling costs milliseconds and makes every later sync cheaper, so one file is kept ready by a
-background thread. Where the disk has little room, files are shorter, and old ones can go sooner.
-Nothing here knows what a segment will hold.
+Zero-filling takes milliseconds but makes every later sync cheaper, so a background thread keeps one
+file ready. If disk space is short, the files are smaller, so that old ones can be deleted sooner.
+This module knows nothing about a segment's content.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from pyraft_fast.storage import names
 from pyraft_fast.storage.disk import Disk, failed, write_zeros
 
 BLOCK_BYTES = 4096
-UNABLE = (errno.EINVAL, errno.EOPNOTSUPP)  # to write past the page cache
-STEP_BYTES = 1 << 20  # written, then synced: more at once holds up the log's syncs, others', too
-CACHED_STEP_BYTES = 1 << 17  # the same where what is written lies in the page cache until then
-ROOM_SHARE = 16  # of the room on the disk, one file has no more than this part
-SHORTEST_BYTES = 1 << 18  # but never fewer for that
+UNABLE = (errno.EINVAL, errno.EOPNOTSUPP)  # direct I/O is not supported
+STEP_BYTES = 1 << 20  # between syncs; larger steps delay the syncs of all logs on the disk
+CACHED_STEP_BYTES = 1 << 17  # the same, when writing through the page cache
+ROOM_SHARE = 16  # a file takes at most 1/16 of the free space
+SHORTEST_BYTES = 1 << 18  # but is never shrunk below this size
 
 
 class Spare(NamedTuple):
@@ -35,11 +35,11 @@ class Spare(NamedTuple):
 
 
 class Spares:
-    """Makes segments and keeps at most one ready.
+    """Creates segment files and keeps at most one ready.
 
-    `prepare` may run in one background thread while the writer calls `take`; the lock is held for
-    the exchange only, never while a file is written. A writer that comes too early waits for the
-    file that is being made: two at a time would take it longer.
+    One background thread may run `prepare` while the writer calls `take`. The lock covers only the
+    handover, never the writing. If the writer arrives early, it waits for the file in progress,
+    since filling two at once would be slower.
     """
 
     def __init__(
@@ -54,25 +54,25 @@ class Spares:
         self._folder = folder
         self._nid = nid
         self._size_bytes = _whole_blocks(size_bytes)
-        self._leave_bytes = leave_bytes  # that something else on the disk needs
+        self._leave_bytes = leave_bytes  # disk space reserved for other files
         self._lock = threading.Lock()
         self._made_one = threading.Condition(self._lock)
         self._ready: Spare | None = None
         self._busy = False
-        self._busy_bytes = 0  # of the one that is being made
-        self._awaited = False  # the writer waits for the one that is being made
+        self._busy_bytes = 0  # size of the file in progress
+        self._awaited = False  # the writer is waiting for that file
         self._closed = False
         self._made = 0
 
     def wanted(self) -> bool:
-        """True if none is ready and none is being made; by a glance, `prepare` looks closer."""
+        """Whether no file is ready or in progress. Takes no lock; `prepare` checks again."""
         return self._ready is None and not self._busy and not self._closed
 
     def prepare(self, uncached: bool = False) -> None:
-        """Make one ready, unless one is. Raises StorageError (nothing is left behind then).
+        """Prepare a file unless one is ready. On StorageError, no file is left behind.
 
-        `uncached`: past the page cache, if it can be done. Only for who will write to the file in
-        the same way: others would have to read its blocks first.
+        `uncached` uses direct I/O if possible. Set it only if the log is written the same way,
+        because cached writes would have to read the blocks first.
         """
         size_bytes = self.usual(self._size_bytes)
         if not self._begin(size_bytes):
@@ -102,7 +102,7 @@ class Spares:
             self.discard(made)
 
     def usual(self, size_bytes: int) -> int:
-        """The size of a file that would have `size_bytes` on a large disk. Raises StorageError."""
+        """Reduce `size_bytes` to suit the free disk space. Raises StorageError."""
         room_bytes = self._room()
         return min(size_bytes, _whole_blocks(max(room_bytes // ROOM_SHARE, SHORTEST_BYTES)))
 
@@ -110,13 +110,14 @@ class Spares:
         try:
             return self._disk.room(self._folder)
         except OSError as error:
-            raise failed("see how much room is in", self._folder, error) from error
+            raise failed("check the free space in", self._folder, error) from error
 
     def take(self, least_bytes: int, size_bytes: int = 0, is_urgent: bool = False) -> Spare:
-        """A file of at least `least_bytes`: the ready one if it is long enough, else a new one, of
-        `size_bytes` if it may be. One that `is_urgent` leaves nothing.
+        """Return a file of at least `least_bytes`.
 
-        Raises StorageError with errno (nothing is left behind then).
+        This is the prepared file if it is long enough, or else a new one, of `size_bytes` if space
+        allows. With `is_urgent`, reserved space may be used. Raises StorageError with an errno, and
+        then leaves no file behind.
         """
         with self._lock:
             while self._busy and self._busy_bytes >= least_bytes:
@@ -138,7 +139,7 @@ class Spares:
             self._disk.unlink(spare.path)
 
     def close(self) -> None:
-        """Remove what is ready; one still being made is removed when it is done."""
+        """Remove the prepared file. A file in progress is removed when it is finished."""
         with self._lock:
             self._closed = True
             ready, self._ready = self._ready, None
@@ -170,7 +171,7 @@ class Spares:
         return spare
 
     def _fill(self, spare: Spare, fd: int, step_bytes: int) -> None:
-        """Write zeros and sync them, step by step; in longer ones from when somebody waits."""
+        """Write and sync zeros in steps, which get larger once the writer is waiting."""
         begin = 0
         while begin < spare.size_bytes:
             step = max(step_bytes, STEP_BYTES) if self._awaited else step_bytes
@@ -180,7 +181,7 @@ class Spares:
             begin = end
 
     def _fill_uncached(self, spare: Spare) -> bool:
-        """The same past the page cache; False where the file system refuses."""
+        """Like `_fill`, with direct I/O. Returns False if the file system does not support it."""
         try:
             fd = self._disk.open_uncached(spare.path)
         except OSError:
@@ -197,7 +198,7 @@ class Spares:
 
 
 def remove_temporary(disk: Disk, folder: str, nid: str) -> None:
-    """Remove half made segments an earlier process left. Raises StorageError."""
+    """Remove unfinished segments left by an earlier process. Raises StorageError."""
     try:
         for name in names.temporary_segments(disk.listdir(folder), nid):
             disk.unlink(names.joined(folder, name))

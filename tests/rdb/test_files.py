@@ -41,7 +41,7 @@ def test_all_that_stands_between_keys() -> None:
     value = ("string", "v")
     expected = [
         Library("code"), Key(0, "a", 5000, value, ""), Key(0, "b", 9000, value, ""),
-        Key(0, "x", None, ("string", ""), "it is of a module, which only that module can read"),
+        Key(0, "x", None, ("string", ""), "it has a module's data type"),
         Key(3, "c", None, value, ""),
     ]  # fmt: skip
     assert entries(body) == expected

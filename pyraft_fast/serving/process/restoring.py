@@ -1,9 +1,11 @@
-"""`-l` and `restore`: a backup that a new cluster begins with, put into a node's empty folder.
+"""`-l` and `restore`: puts a backup into a node's empty folder, to start a new cluster from.
 
-The file may be one of ours or pyraft's text. Its items are written as a snapshot beside the node's
-files; consensus founds a cluster on top of it, so that other nodes get it like any snapshot, or
-removes it when the node finds a cluster. A node that has files goes on with them: the flag may stay
-in the command line of a service. `restore` does the same before a start, and leaves a mark for it.
+The backup is one of our snapshots or one of pyraft's. Its items are rewritten as a snapshot in the
+node's folder. Consensus founds a cluster on it, and other nodes receive it like any snapshot. If
+the node finds an existing cluster instead, the file is removed.
+
+A node that already has a log ignores `-l`, so the flag can stay in a service's command line.
+`restore` does the same work before the start, and leaves a marker file.
 """
 
 from __future__ import annotations
@@ -29,14 +31,15 @@ from pyraft_fast.worker.data.stream_codes import shift_times
 from pyraft_fast.worker.types import RedisList
 
 _TOP_BYTES: Final = 4096
-_TEXT_STARTS: Final = b"{"  # pyraft's snapshot is a dict's text; ours begins with a record's length
+_TEXT_STARTS: Final = b"{"  # pyraft's snapshot is a dict literal; ours starts with a length
 Items = Iterator[tuple[Any, int, Any, int | None]]
 
 
 def import_snapshot(path: str, settings: Settings) -> str:
-    """Put the data of `path` beside this node's files; returns which bytes they came from.
+    """Copy the backup at `path` into this node's folder, and return its fingerprint.
 
-    "" and nothing is done where the node has a log. Raises StorageError when `path` is no snapshot.
+    Does nothing and returns "" if the node has a log. Raises StorageError if `path` is not a
+    snapshot.
     """
     make_folder(settings.folder)
     if has_log(settings.folder, settings.nid):
@@ -45,20 +48,20 @@ def import_snapshot(path: str, settings: Settings) -> str:
 
 
 def has_log(folder: str, nid: str) -> bool:
-    """Whether a node has a log in which there is something. Raises StorageError."""
+    """Whether a node has a log that was ever used. Raises StorageError."""
     return bool(names.segments(os.listdir(folder), nid)) and not is_blank(OS_DISK, folder, nid)
 
 
 def put_beside(path: str, folder: str, nid: str) -> str:
-    """Write the snapshot that a new cluster begins with; returns which bytes it came from.
+    """Write a new cluster's first snapshot, and return the backup's fingerprint.
 
-    Raises StorageError when `path` is no snapshot.
+    Raises StorageError if `path` is not a snapshot.
     """
     top = _top(path)
     if top.lstrip().startswith(_TEXT_STARTS):
         items, now = legacy_items(path), time.time_ns() // 1_000_000
     elif snapshot.MAGIC.encode() not in top and not path.endswith(names.SNAPSHOT):
-        raise StorageError(f"{path} is no snapshot, neither of this program nor of pyraft")
+        raise StorageError(f"{path} is not a snapshot of this program or of pyraft")
     else:
         meta = snapshot.verify_snapshot(path)
         agreement = read_agreement(meta.agreement) if meta.agreement else Agreement()
@@ -69,14 +72,14 @@ def put_beside(path: str, folder: str, nid: str) -> str:
     head = snapshot.Meta(
         cluster=0, index=1, term=1, time_ms=now, membership=b"", sessions={}, keys=0
     )
-    with contextlib.suppress(OSError):  # of an earlier start that was interrupted
+    with contextlib.suppress(OSError):  # left by an interrupted start
         os.unlink(target + names.TEMPORARY)
     snapshot.write_snapshot(target, head, items)
     return _fingerprint(path)
 
 
 def restore(path: str, folder: str, nid: str) -> None:
-    """Let the next start of a node begin with this backup. Raises StorageError."""
+    """Prepare a node's next start from this backup. Raises StorageError."""
     said = put_beside(path, folder, nid)
     mark = names.joined(folder, names.restore_name(nid))
     try:
@@ -90,7 +93,7 @@ def restore(path: str, folder: str, nid: str) -> None:
 
 
 def restored(folder: str, nid: str) -> str:
-    """Which bytes `restore` has put there for this start; "" where it did not."""
+    """Return the fingerprint of the backup that `restore` prepared for this start, or ""."""
     try:
         with open(names.joined(folder, names.restore_name(nid))) as file:
             said = file.read(_TOP_BYTES)
@@ -102,13 +105,13 @@ def restored(folder: str, nid: str) -> str:
 
 
 def _by_the_wall(items: Items, shift_ms: int) -> Items:
-    """Items whose deadlines fit a cluster of its own, whose clock begins as the wall clock.
+    """Convert deadlines for a new cluster, whose log clock starts equal to the wall clock.
 
-    In the file they are of the log's clock, or negative and of the wall clock
+    In the file they are on the old log's clock or, if negative, on the wall clock
     (`worker.data.store`).
     """
     for key, code, plain, deadline in items:
-        if code == WATCH:  # of clients of the other cluster
+        if code == WATCH:  # belongs to a client of the old cluster
             continue
         if deadline is not None:
             deadline = deadline + shift_ms if deadline >= 0 else -deadline
@@ -118,7 +121,7 @@ def _by_the_wall(items: Items, shift_ms: int) -> Items:
 
 
 def _fingerprint(path: str) -> str:
-    """Tells files apart; copies of one have the same. Raises StorageError."""
+    """Identify a file by its size and checksum. Raises StorageError."""
     size = checksum = 0
     try:
         with open(path, "rb") as file:
@@ -131,7 +134,7 @@ def _fingerprint(path: str) -> str:
 
 
 def _top(path: str) -> bytes:
-    """The first bytes of a file, which tell what it is. Raises StorageError."""
+    """Read enough of a file's start to tell its format. Raises StorageError."""
     try:
         with open(path, "rb") as file:
             return file.read(_TOP_BYTES)
@@ -140,9 +143,9 @@ def _top(path: str) -> bytes:
 
 
 def legacy_items(path: str) -> Items:
-    """The items of pyraft's snapshot text, as the types that commands here work on.
+    """Yield the items of a pyraft snapshot, converted to our types.
 
-    Raises StorageError naming the key whose value has no form here.
+    Raises StorageError with the key whose value cannot be stored.
     """
     found = legacy.read(path)
     for key, value in found.items.items():
@@ -155,7 +158,7 @@ def legacy_items(path: str) -> Items:
 
 
 def modern(value: Any) -> Any:
-    """pyraft's plain list as a RedisList, its nested dicts as trees; other values as they are."""
+    """Convert pyraft's lists to RedisList and its nested dicts to trees; keep other values."""
     if isinstance(value, list):
         return RedisList(value)
     if isinstance(value, dict) and any(isinstance(entry, dict) for entry in value.values()):

@@ -1,9 +1,8 @@
-"""Snapshots that clients fetch piece by piece, at their own pace; see RAFT.BACKUP.
+"""Snapshots that clients download in pieces, at their own pace; see RAFT.BACKUP.
 
-An example: a client begins a backup, and a snapshot of that moment is written as always. Its file
-is open from then on, so that it stays on the disk although newer ones take its place. Each piece is
-read when it is asked for; nothing lies in memory for a client that is slow. Who has not asked for a
-minute has left, and the file is closed.
+Starting a backup writes an ordinary snapshot. Its file is kept open, so it stays readable after
+newer snapshots replace it. Pieces are read on request, so a slow client costs no memory. The file
+is closed after a minute without a request.
 """
 
 from __future__ import annotations
@@ -19,11 +18,11 @@ from pyraft_fast.future import Future
 from pyraft_fast.limits import BACKUPS_MAX, SNAPSHOT_CHUNK_BYTES
 
 IDLE_SECONDS: Final = 60.0
-UNFINISHED: Final = -1  # in place of the length of a file that is being written
+UNFINISHED: Final = -1  # reported as the size while the file is being written
 
 
 class Backup:
-    """One that a client fetches."""
+    """One download."""
 
     __slots__ = ("error", "fd", "size", "used")
 
@@ -35,9 +34,9 @@ class Backup:
 
 
 class Backups:
-    """Those of one node. Loop thread only.
+    """The downloads from one node. Loop thread only.
 
-    `want(future, None)` writes a snapshot of now and tells the future its path.
+    `want(future, None)` writes a new snapshot and sets the future to its path.
     """
 
     def __init__(
@@ -48,7 +47,7 @@ class Backups:
         self._known: dict[str, Backup] = {}
 
     def begin(self, answer: Future) -> None:
-        """Begin one; the answer is its name."""
+        """Start a backup, and answer with its name."""
         if len(self._known) >= BACKUPS_MAX:
             answer.set(TryAgain(f"{BACKUPS_MAX} backups are being fetched from this node already"))
             return
@@ -61,11 +60,11 @@ class Backups:
         answer.set(name)
 
     def _written(self, name: str, backup: Backup, path: str | RaftException) -> None:
-        """The snapshot is there, or its error. Nobody has removed it yet: that is done later."""
+        """Open the finished snapshot before it can be pruned, or record its error."""
         if isinstance(path, RaftException):
             backup.error = path
             return
-        if name not in self._known:  # its client has left meanwhile, or the node ends
+        if name not in self._known:  # the client has left, or the node is stopping
             return
         try:
             backup.fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -74,16 +73,16 @@ class Backups:
             backup.error = StorageError(f"cannot read {path}: {error.strerror}")
 
     def read(self, answer: Future, name: str, offset: int) -> None:
-        """Answer with the length of the file and the piece at `offset`, none behind the last.
+        """Answer with the file's size and the piece at `offset`, which is empty at the end.
 
-        As long as it is being written, the length is UNFINISHED.
+        The size is UNFINISHED while the file is being written.
         """
         backup = self._known.get(name)
         if backup is None:
             answer.set(
                 CommandError(
                     f"no backup {name!r:.40} is here: it was not read for {IDLE_SECONDS:.0f} s, or "
-                    "the node was started anew; begin another one"
+                    "the node has restarted; start a new backup"
                 )
             )
             return
@@ -96,7 +95,7 @@ class Backups:
             if backup.size != UNFINISHED:
                 self._forget(name)
         else:
-            try:  # it was written a moment ago, and is mostly in memory still
+            try:  # rarely blocks: the new file is still in the page cache
                 answer.set([backup.size, os.pread(backup.fd, SNAPSHOT_CHUNK_BYTES, offset)])
             except OSError as error:
                 answer.set(StorageError(f"the backup cannot be read: {error.strerror}"))

@@ -1,6 +1,6 @@
-"""DUMP and RESTORE: values in Redis' own format (`rdb`), so that its tools can move keys both ways.
+"""DUMP and RESTORE, in Redis' own format (`rdb`), so that its tools can move keys both ways.
 
-RESTORE carries the payload through the log, and each node makes the same value of it.
+RESTORE puts the payload in the log, and every node decodes it to the same value.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ NEWER_FORMATS_LEVEL: Final = 3  # from this agreement level on, all nodes read R
 
 
 def value_of(code: int, plain: Any) -> Value:
-    """What `codes.freeze` made of a value, as `rdb` takes it. Raises CommandError."""
+    """Convert the result of `codes.freeze` to an `rdb` value. Raises CommandError."""
     try:
         if code == codes.HASH:
             return HASH, {shown(field): shown(text) for field, text in plain.items()}
@@ -127,7 +127,7 @@ def do_restore(node: Any, words: Words) -> Status:
 
 
 def _options(words: Words) -> set[str]:
-    """The options that are there. How long a key was idle, and how often used, nobody asks here."""
+    """Return the names of RESTORE's options. IDLETIME and FREQ are validated, then ignored."""
     found: set[str] = set()
     at = 4
     while at < len(words):
