@@ -1,14 +1,22 @@
 # Encodes the elements of large values. DUMP blocks other clients, so this has to be fast.
 
 from cpython.float cimport PyFloat_AS_DOUBLE
+from cpython.list cimport PyList_GET_ITEM
 from cpython.long cimport PyLong_AsUnsignedLongLongMask
 from cpython.mem cimport PyMem_Free, PyMem_Realloc
+from cpython.tuple cimport PyTuple_GET_ITEM
 from cpython.unicode cimport PyUnicode_DATA, PyUnicode_GET_LENGTH
 from cython cimport final, internal
 from libc.string cimport memcpy
 
 cdef extern from "Python.h":
     bint PyUnicode_IS_COMPACT_ASCII(object text)
+
+cdef extern from "<endian.h>":
+    uint64_t htole64(uint64_t value)
+
+cdef extern from *:
+    void __builtin_prefetch(const void* address)
 
 cdef enum:
     SAME_FIELDS = 2  # flag of a stream entry with the same field names as the first in its node
@@ -37,18 +45,16 @@ cdef class Output:
         return 0
 
     cdef inline void little(self, uint64_t value, int width) noexcept:
-        cdef unsigned char* at = self.data + self.size
-        cdef int place
+        value = htole64(value)
+        memcpy(self.data + self.size, &value, width)
         self.size += width
-        for place in range(width):
-            at[place] = value >> 8 * place & 0xFF
 
     cdef inline void big(self, uint64_t value, int width) noexcept:
         cdef int place
         for place in range(width - 1, -1, -1):
             self.little(value >> 8 * place, 1)
 
-    cdef int text(self, str text, bint in_listpack) except -1:
+    cdef inline int text(self, str text, bint in_listpack) except -1:
         cdef bytes encoded
         cdef const void* start
         cdef Py_ssize_t size
@@ -101,7 +107,8 @@ cdef class Output:
         self.reserve(FRAMING_BYTES_MAX)
         self.elements += 1
         if value < 128 and not is_negative:
-            self.little(value | 1 << 8, 2)
+            self.little(value, 1)
+            self.little(1, 1)
         else:
             self.little(0xF4, 1)
             self.little(value, 8)
@@ -146,8 +153,14 @@ def encode_stream_node(list entries not None, /):
     cdef uint64_t first_ms, first_sequence, ms, sequence
     cdef Py_ssize_t at, before, size
     cdef bint is_same
+    # The objects are scattered in memory. Fetching them together is faster than one by one.
+    for at in range(len(entries)):
+        __builtin_prefetch(PyList_GET_ITEM(entries, at))
     if not entries or not all(entries):
         raise ValueError("a stream node needs entries")
+    for entry in entries:
+        for at in range(len(entry)):
+            __builtin_prefetch(PyTuple_GET_ITEM(entry, at))
     first = entries[0]
     first_ms = PyLong_AsUnsignedLongLongMask(first[0] >> 64)
     first_sequence = PyLong_AsUnsignedLongLongMask(first[0])

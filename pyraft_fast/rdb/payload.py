@@ -10,6 +10,8 @@ The layout:
 from __future__ import annotations
 
 from collections.abc import Iterable
+from io import BytesIO
+from itertools import chain
 from typing import Final
 
 from pyraft_fast._rdb import crc64
@@ -81,13 +83,14 @@ def restore_libraries(data: bytes, accepts_newer: bool = False) -> list[bytes]:
     return codes
 
 
-def seal(pieces: list[bytes]) -> bytes:
+def seal(pieces: Iterable[bytes]) -> bytes:
     """Join the pieces of a payload, and append the version and the checksum."""
-    pieces = [*pieces, VERSION.to_bytes(2, "little")]
-    check = 0
-    for piece in pieces:
+    out, check = BytesIO(), 0
+    for piece in chain(pieces, [VERSION.to_bytes(2, "little")]):
         check = crc64(piece, check)
-    return b"".join([*pieces, check.to_bytes(CHECK_BYTES, "little")])
+        out.write(piece)
+    out.write(check.to_bytes(CHECK_BYTES, "little"))
+    return out.getvalue()
 
 
 def version_of(data: bytes) -> int:

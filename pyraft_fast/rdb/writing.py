@@ -6,6 +6,7 @@ When Redis loads them, it converts them to the encoding that its settings call f
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterator
 from itertools import chain
 from typing import Any, Final
 
@@ -30,7 +31,7 @@ def write_value(value: Value, shift_ms: int = 0) -> bytes:
     return form + length(count) + encode_elements(elements)
 
 
-def write_stream(head: list[Any], blocks: list[list[Any]], shift_ms: int) -> list[bytes]:
+def write_stream(head: list[Any], blocks: list[list[Any]], shift_ms: int) -> Iterator[bytes]:
     """Encode a stream as pieces to be joined.
 
     `head` is the `[state, groups]` of its plain form. `blocks` holds the entries as they are in
@@ -39,10 +40,10 @@ def write_stream(head: list[Any], blocks: list[list[Any]], shift_ms: int) -> lis
     state, groups = head
     first = divmod(blocks[0][0][0], SEQUENCE_MAX + 1) if blocks else (0, 0)
     counters = [sum(map(len, blocks)), *state[:2], *first, *state[2:5], len(groups)]
-    pieces = [bytes((FORMS[STREAM],)), length(len(blocks))]
-    pieces += [encode_stream_node(block) for block in blocks]
-    pieces += [length(number) for number in counters]
-    return pieces + [_write_group(group, shift_ms) for group in groups]
+    tail = [length(number) for number in counters]
+    tail += [_write_group(group, shift_ms) for group in groups]
+    start = [bytes((FORMS[STREAM],)), length(len(blocks))]
+    return chain(start, map(encode_stream_node, blocks), tail)
 
 
 def _write_group(group: list[Any], shift_ms: int) -> bytes:

@@ -20,7 +20,7 @@ from pyraft_fast.worker.data import codes
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.data.stream_codes import freeze_head, shift_times
 from pyraft_fast.worker.records import Commands
-from pyraft_fast.worker.types import Stream, TreeNode
+from pyraft_fast.worker.types import SortedSet, Stream, TreeNode
 from pyraft_fast.worker.words import Words, integer, option, raw, syntax_error
 
 COMMANDS: Final = Commands("generic")
@@ -73,7 +73,7 @@ def rdb_entries(items: Iterable[Any], shift_ms: int) -> Iterator[Entry]:
                 yield Key(database, str(key), deadline, (STRING, ""), str(error))
 
 
-@COMMANDS.read("DUMP key", "2.6.0", "Returns a value as Redis writes it; RESTORE takes it.")
+@COMMANDS.read("DUMP key", "2.6.0", "Returns a value as a payload for RESTORE.")
 def do_dump(node: Any, words: Words) -> bytes | None:
     store: Store = node.store
     value = store.find(words[1])
@@ -81,6 +81,8 @@ def do_dump(node: Any, words: Words) -> bytes | None:
         return None
     if type(value) is Stream:
         return seal(write_stream(freeze_head(value), value.entries.blocks, store.shift_ms))
+    if type(value) is SortedSet:
+        return dump_value((SORTED_SET, value.flat(0, len(value))))
     try:
         if isinstance(value, TreeNode):
             raise CommandError("Redis has no trees")
@@ -97,9 +99,7 @@ RESTORE_WORDS: Final = (
 @COMMANDS.write(
     f"RESTORE-ASKING {RESTORE_WORDS}", "3.0.0", "As RESTORE; nodes of a cluster send it.", level=2
 )
-@COMMANDS.write(
-    f"RESTORE {RESTORE_WORDS}", "2.6.0", "Sets a key to a value that DUMP gave.", level=2
-)
+@COMMANDS.write(f"RESTORE {RESTORE_WORDS}", "2.6.0", "Sets a key from a payload of DUMP.", level=2)
 def do_restore(node: Any, words: Words) -> Status:
     store: Store = node.store
     key = words[1]
