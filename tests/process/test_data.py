@@ -52,7 +52,19 @@ def source(tmp_path: Path) -> Iterator[redis.Redis]:
     port, folder = free_port(), tmp_path / "redis"
     folder.mkdir()
     process = subprocess.Popen(
-        [program, "--port", str(port), "--bind", LOOPBACK, "--save", "", "--dir", str(folder)],
+        [
+            program,
+            "--port",
+            str(port),
+            "--bind",
+            LOOPBACK,
+            "--save",
+            "",
+            "--dir",
+            str(folder),
+            "--enable-debug-command",
+            "local",
+        ],
         stdout=subprocess.DEVNULL,
     )
     client = connect(port)
@@ -102,12 +114,13 @@ def words_of(block: str) -> list[str]:
 
 def test_the_page_as_it_is_typed(tmp_path: Path, source: redis.Redis, node: Node) -> None:
     """Its blocks, one after the other: a move, a backup, one node and then three from it."""
-    places = {str(port): str(free_port()) for port in (5020, 5030)}
+    places = {str(port): str(free_port()) for port in (5020, 5030, 5910)}
     places |= {"5010": str(node.port), "6379": str(port_of(source)), "/var/backups": str(tmp_path)}
     here = tmp_path / "here"
     for folder in ("here", "bin", "pyraft-fast"):
         (tmp_path / folder).mkdir()
     program = tmp_path / "bin" / "pyraft-fast"
+    places["/opt/pyraft-fast/bin"] = str(program.parent)
     program.write_text(f'#!/bin/sh\nexec {sys.executable} -m pyraft_fast "$@"\n')
     program.chmod(0o755)
     path = f"{program.parent}:{os.environ['PATH']}"
@@ -120,19 +133,24 @@ def test_the_page_as_it_is_typed(tmp_path: Path, source: redis.Redis, node: Node
     running: list[subprocess.Popen[bytes]] = []
     try:
         for block in BLOCKS:
-            for place, ours in places.items():
-                block = block.replace(place, ours)
+            block = re.sub("|".join(places), lambda found: places[found[0]], block)
             serving = [line for line in words_of(block) if line.startswith("pyraft-fast -i")]
+            serving = [line for line in serving if not line.endswith("&")]  # the drill ends its own
             if serving and node.process is not None and node.process.poll() is None:
                 node.stop()
             end_all(running)
             once = "\n".join(line for line in block.splitlines() if line not in serving)
             options: Any = {"cwd": here, "env": {**ENVIRONMENT, "PATH": path}}
+            if block.startswith("#!"):  # cron runs this one
+                options["env"]["PATH"] = "/usr/bin:/bin"
             if "--follow" in once:
                 follow(once.split()[1:], node, source)
             else:
-                done = subprocess.run(["sh", "-ec", once], timeout=WAIT_SECONDS, **options)
+                done = subprocess.run(
+                    ["sh", "-ec", once], timeout=WAIT_SECONDS, stdout=subprocess.PIPE, **options
+                )
                 assert done.returncode == 0, once
+                assert "dbsize" not in once or b"%d" % len(expected) in done.stdout.splitlines()
             running = [
                 subprocess.Popen(["sh", "-c", f"exec {line}"], **options) for line in serving
             ]

@@ -96,7 +96,7 @@ def test_newer_forms_are_read_or_named() -> None:
     ):
         lead = b"\xff" * 8 if form == 24 else b""
         assert read(form, lead + b"\x01" + kept) == ({"f": "v"}, "")
-        assert "deadlines of their own" in read(form, lead + b"\x01" + ending)[1]
+        assert "fields with deadlines" in read(form, lead + b"\x01" + ending)[1]
     assert read(25, b"\0" * 8 + blob(encode_listpack(["f", "v", 0]))) == ({"f": "v"}, "")
     assert "deadlines" in read(25, b"\0" * 8 + blob(encode_listpack(["f", "v", 2**40])))[1]
     module = b"\x81" + b"x" * 8 + b"\x02\x05\x05\x03abc\x04" + b"d" * 8 + b"\x03ffff\x00"
@@ -108,7 +108,7 @@ def test_a_text_that_is_too_long_is_passed_over() -> None:
     pieces = [b"\x02" + length(size), *([bytes(2**20)] * 64), b"\0" + b"\x01a" + b"\x00\x01b"]
     reader = Reader(b"", lambda size: pieces.pop(0) if pieces else b"")
     read_value(reader, 1)
-    assert "a text of 67,108,865 bytes" in reader.trouble
+    assert "a string of 67,108,865 bytes" in reader.trouble
     reader.begin()
     assert read_value(reader, reader.byte()) == ("string", "b")
     assert reader.is_over and not reader.trouble

@@ -227,7 +227,7 @@ DAMAGED: dict[str, tuple[list[list[Any]], str]] = {
     "no end": (parted()[:2], "nothing follows part 1 of key 'k'"),
     "no end before another": ([*parted()[:2], PLAIN], "nothing follows part 1 of key 'k'"),
     "more behind the end": ([*parted(), parted()[2]], "part 2 .* has no beginning"),
-    "an end too early": ([[*parted()[0][:5], False]], "chunk cannot be understood"),
+    "an end too early": ([[*parted()[0][:5], False]], "chunk is malformed"),
     "no bytes": ([["k", 2, "text", None, 0, False]], "is malformed"),
     "no bool": ([["k", 2, packb("x"), None, 0, 1]], "is malformed"),
     "no number": ([["k", 2, packb("x"), None, None, True]], "has no beginning"),
