@@ -12,6 +12,7 @@ from pyraft_fast.serving.replica.row cimport Row
 from pyraft_fast.worker.gate cimport Caller
 
 cdef Bounds bounds
+cdef Py_ssize_t TAKE_MAX
 
 
 cdef class Connection(Origin):
@@ -24,6 +25,7 @@ cdef class Connection(Origin):
     cdef public int mute
     cdef public list held
     cdef public object late
+    cdef public Py_ssize_t late_at
     cdef public Py_ssize_t answered
     cdef public Py_ssize_t unanswered
     cdef public Py_ssize_t owed

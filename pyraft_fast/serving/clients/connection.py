@@ -41,7 +41,7 @@ from pyraft_fast.worker.table import http_error, is_http
 logger = logging.getLogger(__name__)
 
 KEEPALIVE_SECONDS: Final = 300  # of silence, before a client is asked whether it is there
-TAKE_MAX: Final = 1024  # commands taken from the parser at a time
+TAKE_MAX = 1024  # commands taken from the parser at a time
 WEIGHED_ONE_IN: Final = 4  # writes of one key, each of which answers one element at most
 CONTROLS: Final = frozenset({"bypass", "quit", "quit_after_send"})
 
@@ -62,6 +62,7 @@ class Connection(Origin):
         self.mute = SPEAK
         self.held: list[list[str]] = []  # taken from the parser, not yet dispatched
         self.late: deque[tuple[int, Any]] = deque()  # (answers that come first, value)
+        self.late_at = 0  # that number of the first one
         self.answered = 0
         self.unanswered = 0  # bytes that came since everything was answered
         self.owed = 0  # pieces of output on hold
@@ -422,7 +423,7 @@ class Connection(Origin):
             encode_into(self.out, value, self.proto, source)
         if len(self.out) > bounds.output_bytes_max:
             self.cut()
-        if self.late:
+        if self.late_at == self.answered:
             self.emit_late()
 
     def hear(self, message: Message) -> None:
@@ -516,6 +517,7 @@ class Connection(Origin):
         """
         if self.waiting:
             self.late.append((self.answered + self.waiting, value))
+            self.late_at = self.late[0][0]
         else:
             self.emit(value, source)
 
@@ -523,6 +525,7 @@ class Connection(Origin):
         late, answered = self.late, self.answered
         while late and late[0][0] <= answered:
             self.emit(late.popleft()[1])
+        self.late_at = late[0][0] if late else 0
 
     def emit(self, value: Any, source: Any = None) -> None:
         if self.transport is None:

@@ -1,5 +1,9 @@
+cimport cython
+
 from pyraft_fast._hub cimport Receiver
 from pyraft_fast.serving.replica.row cimport Row
+
+cdef object _append, _popleft
 
 
 cdef class Origin(Receiver):
@@ -23,3 +27,8 @@ cdef class Origin(Receiver):
     cpdef wake(self, list dirty)
     cpdef deliver(self, value, source)
     cpdef proceed(self)
+    cpdef settle(self)
+
+
+@cython.locals(origin=Origin, woken=list)
+cpdef settle_all(list dirty)

@@ -15,6 +15,9 @@ from pyraft_fast._hub import Receiver
 from pyraft_fast.errors import RaftException
 from pyraft_fast.serving.replica.row import Row
 
+# Looking these up on the deque costs each read 200 instructions.
+_append: Any = deque.append
+_popleft: Any = deque.popleft
 EVER: Final = float("-inf")
 Reads: TypeAlias = "deque[tuple[Any, Row, Any]]"  # (group, row, words)
 
@@ -52,7 +55,7 @@ class Origin(Receiver):
 
     def queue_read(self, group: Any, row: Row, words: Any) -> None:
         """A read, or a write that is likely to change nothing, waits for the round of `group`."""
-        self.reads.append((group, row, words))
+        _append(self.reads, (group, row, words))
         self.idle_writes += row.write
         self.waiting += 1
 
@@ -62,7 +65,7 @@ class Origin(Receiver):
 
     def pop_read(self, row: Row) -> None:
         """The oldest queued read runs now, and `take` follows."""
-        self.reads.popleft()
+        _popleft(self.reads)
         self.idle_writes -= row.write
 
     def withdraw_reads(self) -> Reads:
@@ -106,3 +109,12 @@ class Origin(Receiver):
     def crowded(self) -> bool:
         """Pass the answers on; returns whether no more may be produced for now."""
         return False
+
+
+def settle_all(dirty: list[Origin]) -> None:
+    """Settle the origins that were woken, and those that they wake in turn."""
+    while dirty:
+        woken = dirty[:]
+        dirty.clear()
+        for origin in woken:
+            origin.settle()

@@ -42,6 +42,7 @@ cdef class Proposer:
     @cython.locals(nbytes=Py_ssize_t)
     cpdef write(self, Origin origin, words, offset)
     cdef _enter(self, Origin origin, OpenBatch batch, Py_ssize_t writes)
+    @cython.locals(most=Py_ssize_t, is_long=cython.bint)
     cdef _close_full(self, OpenBatch batch, Py_ssize_t nbytes)
     cpdef Py_ssize_t seats(self, Origin origin) except? -1
     cpdef bint may_ride(self, Origin origin) except -1

@@ -134,7 +134,9 @@ class Proposer:
                 self.ride(origin, row, words)
 
     def _close_full(self, batch: OpenBatch, nbytes: int) -> None:
-        if nbytes >= bounds.batch_bytes_soft or len(batch.commands) >= bounds.batch_commands_max:
+        most = bounds.batch_commands_max
+        is_long = len(batch.ops) >= most and len(batch.commands) >= most  # the first is cheaper
+        if is_long or nbytes >= bounds.batch_bytes_soft:
             self._close()
             self._send_unsent()
 

@@ -30,7 +30,7 @@ from pyraft_fast.serving.replica.consensus_link import Consensus, Events, Reques
 from pyraft_fast.serving.replica.evicting import Evicting
 from pyraft_fast.serving.replica.expiry import Expiry
 from pyraft_fast.serving.replica.memory import Memory
-from pyraft_fast.serving.replica.origin import Origin
+from pyraft_fast.serving.replica.origin import Origin, settle_all
 from pyraft_fast.serving.replica.propose import SWEEP_SECONDS, Proposer
 from pyraft_fast.serving.replica.reader import Reader
 from pyraft_fast.serving.replica.reads import ReadQueue
@@ -234,7 +234,8 @@ class Shard(VersionOwner):
         now = self.role = shown(self._said, before, self.applier.term)
         leads = now.role == "leader" and now.serving
         self.versions.lead(leads, self.applier.founded_ms >= self.started_ms)
-        self.clocks.take_part(leads, now.serving)
+        # A leader that still reads its log is shown as a follower, but nobody tells it the time.
+        self.clocks.take_part(leads, now.serving and now is self._said)
         self.update_serving()
         if self.gate.loading != (self._is_blocked or not self._is_whole):
             self.update_loading()  # what blocks a follower does not block a leader
@@ -509,12 +510,7 @@ class Shard(VersionOwner):
 
     def settle(self) -> None:
         """Write out what was answered; connections may go on with what they held."""
-        dirty = self.dirty
-        while dirty:
-            now = dirty[:]
-            dirty.clear()
-            for origin in now:
-                origin.settle()
+        settle_all(self.dirty)
         attends = self._owner.is_attended()
         if attends != self._attends and self.consensus is not None:
             self._attends = attends
