@@ -41,6 +41,7 @@ REPLACED: Final = (  # bounds that they lower, or parts that they replace
     "tests/core/test_uncommitted.py::test_the_number_of_entries_is_bounded_too",
     "tests/worker/test_commands.py::test_values_past_the_bulk_limit_are_refused",
     "tests/worker/test_patterns.py::test_a_search_that_would_not_end_is_ended",
+    "tests/worker/test_script_limits.py",
     "tests/worker/test_scripts.py::test_a_script_that_does_not_end_is_ended",
     "tests/worker/test_scripts.py::test_memory_ends_a_script_alike_whatever_ran_before",
     "tests/worker/test_scripts.py::test_a_text_is_compiled_alike_whatever_ran_before",

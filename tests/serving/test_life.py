@@ -86,7 +86,9 @@ def test_a_leader_shows_as_one_when_it_has_applied_the_log_up_to_its_term(tmp_pa
         eventually(lambda: "on_ready" in node.events)
         assert node.engine.role != "leader"
         assert "on_leader" not in node.events
-        client.ask("SET k v")  # an entry of term 1
+        log.append_commands(["SET", "k", "v"])  # an entry of term 1
+        node.in_loop(node.consensus().pump)
+        assert client.ask("GET k") == "v"
         eventually(lambda: node.engine.role == "leader")
         eventually(lambda: "on_leader" in node.events)
 
