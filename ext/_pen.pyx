@@ -3,8 +3,7 @@
 
 A thread of Python's would have to take the interpreter's lock to begin, between its system calls
 and to report; each time it and the loop wait for each other. The pen's thread is handed bytes,
-writes and syncs them in one system call where the system can, and rings a bell. Where the kernel
-does all that by itself (`pen_direct.h`, `pen_send`), the thread sleeps on.
+writes and syncs them in one system call where the system can, and rings a bell.
 
 It decides nothing: not what is written, nor whether a failed write may be tried again.
 """
@@ -50,8 +49,7 @@ cdef class Pen:
 
     `bell` is an eventfd that is rung when a write is done; it stays the caller's and must live
     longer than the pen. `blank_behind` says that files hold nothing but zeros behind what is
-    written synced: then whole blocks may be written, past the page cache and without the thread,
-    where the system can.
+    written synced: then whole blocks may be written, past the page cache, where the system can.
     """
 
     cdef pen* _pen

@@ -1,7 +1,7 @@
 /* Writes past the page cache: whole blocks of a file, from memory that is aligned as they are.
  *
  * A small write into the cache, synced at once, is copied, marked, looked for, and its page written
- * as a whole. This writes the same blocks to the disk itself, and may be asked to without waiting.
+ * as a whole. This writes the same blocks to the disk itself.
  * It needs what else stands in the first and the last block: before the write, what was written
  * last, or else what the file says; behind it zeros, which the caller vouches for.
  */
@@ -49,7 +49,6 @@ typedef struct {
     uint64_t device;
     uint64_t inode;
     int fd;        /* that file past the cache; -1: it cannot be written so */
-    int is_proven; /* one write to it went well */
     off_t known_to; /* `last` is the block that ends there, as far as that; -1: is not known */
     char last[DIRECT_BLOCK];
     char *bytes; /* the blocks of the write under way ... */
@@ -112,7 +111,6 @@ static int direct_open(direct *d, int fd, const facts *found) {
         return d->fd >= 0;
     direct_refuse(d);
     d->has_file = 1;
-    d->is_proven = 0;
     d->device = device;
     d->inode = found->inode; /* no other file's while `fd` or ours is open */
     if (!direct_is_possible(fd))
@@ -185,7 +183,6 @@ static int direct_stage(direct *d, int fd, const char *data, size_t length, off_
 static void direct_landed(direct *d) {
     memcpy(d->last, d->bytes + d->length - DIRECT_BLOCK, DIRECT_BLOCK);
     d->known_to = d->end;
-    d->is_proven = 1;
 }
 
 /* Write and sync the staged blocks; an errno, 0 for well. */

@@ -3,10 +3,6 @@
  * The owner puts a job into `pen` and wakes the thread; the thread carries it out, notes how it went
  * and writes to the eventfd `bell`. `mutex` guards `state`; every other field belongs to the owner
  * while the state is PEN_IDLE or PEN_DONE, and to the thread while it is PEN_JOB.
- *
- * Where a write may go past the page cache and the kernel takes it without waiting (aio), no thread
- * is woken: while it is on its way the state is PEN_SENT, and the kernel writes to the bell. What the
- * kernel may refuse is found out by the thread, which tries each file first.
  */
 #ifndef PYRAFT_FAST_PEN_THREAD_H
 #define PYRAFT_FAST_PEN_THREAD_H
@@ -15,26 +11,18 @@
 #define _GNU_SOURCE
 #endif
 #include <errno.h>
-#include <linux/aio_abi.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdint.h>
 #include <stdlib.h>
-#include <string.h>
-#include <sys/syscall.h>
 #include <sys/uio.h>
 #include <sys/vfs.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "pen_direct.h"
-#include "pen_urgent.h"
 
-enum { PEN_IDLE, PEN_JOB, PEN_SENT, PEN_DONE, PEN_ENDED };
-
-/* If the kernel takes longer to accept a write, the thread does the writing for a while. */
-enum { PEN_SEND_NS_MAX = 5 * 1000 * 1000 };
-static const uint64_t PEN_SHY_NS = 1000 * 1000 * 1000;
+enum { PEN_IDLE, PEN_JOB, PEN_DONE, PEN_ENDED };
 
 typedef struct {
     pthread_mutex_t mutex;
@@ -53,9 +41,6 @@ typedef struct {
     uint64_t took_ns;
     int may_pass; /* what is synced may go past the cache: the file is all zeros behind it */
     direct direct;
-    aio_context_t kernel; /* 0: it takes no writes without waiting */
-    uint64_t sent_ns;
-    uint64_t shy_until_ns;
 } pen;
 
 /* Does the file system of `fd` keep the promise of RWF_DSYNC? Others might let it pass unheard. */
@@ -97,14 +82,14 @@ static ssize_t pen_write_once(pen *p, const char *data, size_t length, off_t off
 }
 
 /* Make the blocks for the write past the cache; 0: it cannot go there. */
-static int pen_stage(pen *p, int fd, const char *data, size_t length, off_t offset, int is_synced) {
-    return p->may_pass && is_synced && pen_fuses(p, fd) &&
-           direct_stage(&p->direct, fd, data, length, offset);
+static int pen_stage(pen *p) {
+    return p->may_pass && p->is_synced && pen_fuses(p, p->fd) &&
+           direct_stage(&p->direct, p->fd, p->data, p->length, p->offset);
 }
 
 static int pen_write_all(pen *p) {
     size_t done = 0;
-    if (pen_stage(p, p->fd, p->data, p->length, p->offset, p->is_synced)) {
+    if (pen_stage(p)) {
         int error = direct_write(&p->direct);
         if (!direct_is_unable(error))
             return error;
@@ -169,8 +154,6 @@ static pen *pen_start(int bell, int may_pass) {
     p->bell = bell;
     p->may_pass = may_pass;
     direct_begin(&p->direct);
-    if (may_pass && syscall(SYS_io_setup, 1, &p->kernel) != 0)
-        p->kernel = 0; /* all of them are taken, or a sandbox forbids it */
     pthread_mutex_init(&p->mutex, NULL);
     pthread_condattr_init(&attributes);
     pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
@@ -181,8 +164,6 @@ static pen *pen_start(int bell, int may_pass) {
     error = pthread_create(&p->thread, NULL, pen_run, p);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (error != 0) {
-        if (p->kernel != 0)
-            syscall(SYS_io_destroy, p->kernel);
         free(p);
         errno = error;
         return NULL;
@@ -191,56 +172,8 @@ static pen *pen_start(int bell, int may_pass) {
     return p;
 }
 
-/* Give the write to the kernel, without waiting; 0: the thread must do it. */
-static int pen_send(pen *p, int fd, const char *data, size_t length, off_t offset, int is_synced) {
-    const direct *d = &p->direct;
-    struct iocb write, *list[1] = {&write};
-    uint64_t now_ns = pen_now_ns();
-    if (p->kernel == 0 || now_ns < p->shy_until_ns)
-        return 0;
-    if (!pen_stage(p, fd, data, length, offset, is_synced) || !d->is_proven)
-        return 0;
-    memset(&write, 0, sizeof write);
-    write.aio_lio_opcode = IOCB_CMD_PWRITE;
-    write.aio_fildes = (uint32_t)d->fd;
-    write.aio_buf = (uint64_t)(uintptr_t)d->bytes;
-    write.aio_nbytes = d->length;
-    write.aio_offset = d->start;
-    write.aio_rw_flags = RWF_DSYNC;
-    write.aio_flags = IOCB_FLAG_RESFD;
-    write.aio_resfd = (uint32_t)p->bell;
-    p->sent_ns = now_ns;
-    if (syscall(SYS_io_submit, p->kernel, 1, list) != 1)
-        return 0;
-    now_ns = pen_now_ns();
-    if (now_ns - p->sent_ns > PEN_SEND_NS_MAX)
-        p->shy_until_ns = now_ns + PEN_SHY_NS;
-    pthread_mutex_lock(&p->mutex);
-    p->state = PEN_SENT;
-    pthread_mutex_unlock(&p->mutex);
-    return 1;
-}
-
-/* Has what was sent arrived? Waits for it for so long. The mutex is held. */
-static void pen_hear(pen *p, double seconds) {
-    struct timespec wait = {(time_t)seconds, (long)((seconds - (double)(time_t)seconds) * 1e9)};
-    struct io_event event;
-    if (syscall(SYS_io_getevents, p->kernel, 1, 1, &event, &wait) != 1)
-        return;
-    if (event.res == (int64_t)p->direct.length) {
-        p->error = 0;
-        direct_landed(&p->direct);
-    } else {
-        p->error = event.res < 0 ? (int)-event.res : EIO; /* a part of it: the file takes no more */
-    }
-    p->took_ns = pen_now_ns() - p->sent_ns;
-    p->state = PEN_DONE;
-}
-
 /* Hand over a job; the bytes must stay until it is done. */
 static void pen_begin(pen *p, int fd, const char *data, size_t length, off_t offset, int is_synced) {
-    if (pen_send(p, fd, data, length, offset, is_synced))
-        return;
     pthread_mutex_lock(&p->mutex);
     p->fd = fd;
     p->data = data;
@@ -255,16 +188,12 @@ static void pen_begin(pen *p, int fd, const char *data, size_t length, off_t off
 /* Carry out a job on the calling thread; then it is done as if the thread had. */
 static void pen_do(pen *p, int fd, const char *data, size_t length, off_t offset, int is_synced) {
     uint64_t begun = pen_now_ns();
-    scheduling before;
-    int is_urgent = urgent_begin(&before);
     p->fd = fd;
     p->data = data;
     p->length = length;
     p->offset = offset;
     p->is_synced = is_synced;
     p->error = pen_write_all(p);
-    if (is_urgent)
-        urgent_end(&before);
     p->took_ns = pen_now_ns() - begun;
     pthread_mutex_lock(&p->mutex);
     p->state = PEN_DONE;
@@ -273,8 +202,6 @@ static void pen_do(pen *p, int fd, const char *data, size_t length, off_t offset
 
 static int pen_state(pen *p) {
     pthread_mutex_lock(&p->mutex);
-    if (p->state == PEN_SENT)
-        pen_hear(p, 0.0);
     int state = p->state;
     pthread_mutex_unlock(&p->mutex);
     return state;
@@ -292,14 +219,12 @@ static void pen_settle(pen *p) {
 static int pen_wait(pen *p, double seconds, int ended) {
     struct timespec until;
     int is_over;
-    uint64_t now = pen_now_ns(), end = now + (seconds > 0 ? (uint64_t)(seconds * 1e9) : 0);
+    uint64_t end = pen_now_ns() + (seconds > 0 ? (uint64_t)(seconds * 1e9) : 0);
     until.tv_sec = (time_t)(end / 1000000000u);
     until.tv_nsec = (long)(end % 1000000000u);
     pthread_mutex_lock(&p->mutex);
-    for (; p->state == PEN_SENT && now < end; now = pen_now_ns())
-        pen_hear(p, (double)(end - now) / 1e9);
     for (;;) {
-        is_over = ended ? p->state == PEN_ENDED : p->state != PEN_JOB && p->state != PEN_SENT;
+        is_over = ended ? p->state == PEN_ENDED : p->state != PEN_JOB;
         if (is_over || pthread_cond_timedwait(&p->changed, &p->mutex, &until) == ETIMEDOUT)
             break;
     }

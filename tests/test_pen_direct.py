@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import mmap
 import os
 import random
 import subprocess
@@ -17,7 +18,6 @@ import pytest
 from tests.test_pen import Bench
 
 BLOCK = 4096
-UNWILLING = Path(__file__).with_name("unwilling_kernel.c")
 AT_FDCWD = -100
 CLOCK_REALTIME_COARSE = 5
 STATX_DIOALIGN = 0x2000
@@ -28,9 +28,7 @@ class Log(Bench):
     """A pen, and a file of zeros that is written from its beginning on."""
 
     def __init__(self, folder: Path) -> None:
-        before = set(os.listdir("/proc/self/task"))
         super().__init__(folder, blank_behind=True)
-        (self.thread,) = set(os.listdir("/proc/self/task")) - before
         self.folder = folder
         self.files = 0
         self.begin()
@@ -67,12 +65,6 @@ class Log(Bench):
     def is_as_written(self) -> bool:
         blank = bytes(max(self.size_bytes - len(self.written), 0))
         return self.path.read_bytes() == self.written + blank
-
-    def thread_wakes(self) -> int:
-        """How often the pen's thread went to sleep so far."""
-        status = Path(f"/proc/self/task/{self.thread}/status").read_text()
-        lines = dict(line.split(":", 1) for line in status.splitlines() if ":" in line)
-        return int(lines["voluntary_ctxt_switches"])
 
 
 @pytest.fixture
@@ -131,23 +123,16 @@ def test_a_file_that_was_written_before_keeps_what_stands_before(log: Log) -> No
     assert log.is_as_written()
 
 
-def test_the_thread_sleeps_while_the_kernel_writes(log: Log, tmp_path: Path) -> None:
+def test_synced_writes_bypass_the_page_cache(log: Log, tmp_path: Path) -> None:
     if not passes_the_cache(tmp_path):
         pytest.skip("this file system has no way past its cache")
-    log.append(b"first, by the thread")
-    until = time.monotonic() + 30
-    # On a busy machine the kernel may be slow to take one, and is not asked for a while.
-    while True:
-        wakes = log.thread_wakes()
-        for number in range(20):
-            log.append(bytes([number]) * 300)
-        assert log.is_as_written()
-        if log.thread_wakes() == wakes:
-            break
-        assert time.monotonic() < until, "the thread wrote in all that time"
-        if len(log.written) + 20 * 300 > log.size_bytes:
-            log.begin()
-            log.append(b"first again")
+    log.append(b"a" * BLOCK)
+    with mmap.mmap(log.fd, BLOCK) as block:
+        cached = ctypes.c_ubyte()
+        start = ctypes.c_void_p(ctypes.addressof(ctypes.c_char.from_buffer(block)))
+        assert ctypes.CDLL(None).mincore(start, ctypes.c_size_t(BLOCK), ctypes.byref(cached)) == 0
+    assert not cached.value & 1
+    assert log.is_as_written()
 
 
 def test_the_kernel_need_not_note_the_exact_time_of_each_write(log: Log) -> None:
@@ -181,7 +166,7 @@ def test_stop_finishes_what_was_sent(tmp_path: Path) -> None:
 
 
 def test_a_write_that_fails_on_its_way_is_told(tmp_path: Path) -> None:
-    """Past a limit of the process: by the kernel alone, by the caller, and what follows is well."""
+    """Past a limit of the process: by the thread, by the caller, and what follows is well."""
     program = f"""
 import os, resource, select, signal
 from pyraft_fast._pen import Pen
@@ -211,54 +196,3 @@ assert pen.stop(20)
         [sys.executable, "-c", program], capture_output=True, text=True, timeout=60
     )
     assert ran.stdout.split() == 2 * [str(errno.EFBIG)] + 2 * ["True"], ran.stderr
-
-
-@pytest.mark.parametrize("how", ["setup", "submit", "slow"])
-def test_an_unwilling_kernel_leaves_it_to_the_thread(tmp_path: Path, how: str) -> None:
-    """Past the cache all the same; and whoever was held up once does not ask for a while."""
-    library = tmp_path / "unwilling.so"
-    compiler = os.environ.get("CC", "cc").split()
-    flags = ["-O2", "-shared", "-fPIC", "-o", str(library), str(UNWILLING), "-ldl"]
-    subprocess.run([*compiler, *flags], check=True)
-    program = f"""
-import os, sys
-from pathlib import Path
-sys.path.insert(0, {str(Path(__file__).parent.parent)!r})
-from tests.test_pen_direct import Log
-log = Log(Path({str(tmp_path)!r}))
-wakes = []
-for number in range(12):
-    log.append(bytes([number]) * 300)
-    wakes.append(log.thread_wakes())
-print(wakes[-1] - wakes[1] >= 9, log.is_as_written())
-log.close()
-"""
-    ran = subprocess.run(
-        [sys.executable, "-c", program],
-        capture_output=True,
-        text=True,
-        timeout=60,
-        env={**os.environ, "LD_PRELOAD": str(library), "UNWILLING": how},
-    )
-    assert ran.stdout.split() == ["True", "True"], ran.stderr
-
-
-@pytest.mark.parametrize("policy", [os.SCHED_BATCH, os.SCHED_OTHER])
-def test_the_caller_is_scheduled_as_before(tmp_path: Path, policy: int) -> None:
-    program = f"""
-import os
-from pyraft_fast._pen import Pen
-os.sched_setscheduler(0, {policy}, os.sched_param(0))
-os.nice(2)
-fd = os.open({str(tmp_path / "file")!r}, os.O_RDWR | os.O_CREAT, 0o600)
-os.write(fd, bytes(1 << 16))
-pen = Pen(os.eventfd(0), True)
-pen.write_here(fd, b"x", 0, True)
-pen.take()
-print(os.sched_getscheduler(0), os.getpriority(os.PRIO_PROCESS, 0))
-assert pen.stop(20)
-"""
-    ran = subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, text=True, timeout=60
-    )
-    assert ran.stdout.split() == [str(policy), "2"], ran.stderr

@@ -5,10 +5,9 @@ synced, further jobs gather and become the next, so a slower disk makes larger g
 longer queue. An error is final: after a failed write or sync nobody knows what the disk holds, so
 the log stops and the node with it.
 
-Who does the work: groups go to the pen, which gives each to the kernel or to a thread outside the
-interpreter, in one system call. What takes more than that (a new segment, calls of the caller,
-syncs of what was written unsynced) goes to the helper, a thread of Python's. Only one of the two
-works at a time; that is what lets both use the Wal, which is made for one writer.
+Groups go to the pen, a thread outside the interpreter that writes each in one system call. Longer
+jobs (a new segment, a `Call`, syncing earlier unsynced writes) go to the helper, a Python thread.
+Only one of the two works at a time, so both can use the Wal, which allows a single writer.
 
 A job may say that the loop may wait for it. Then a small group is written by the loop itself, as
 long as groups are quick on average: waking the pen, and being woken by it, costs more than such a

@@ -8,8 +8,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "../refusing_syscall.h"
-
 static long more_us;
 
 __attribute__((constructor)) static void begin(void) {
@@ -47,6 +45,3 @@ ssize_t pwritev64v2(int fd, const struct iovec *parts, int count, off64_t offset
 ssize_t pwritev2(int fd, const struct iovec *parts, int count, off_t offset, int flags) {
     return pwritev64v2(fd, parts, count, offset, flags);
 }
-
-/* Writes given to the kernel cannot be slowed down from here: then none are taken. */
-static int refusal(long number) { return number == SYS_io_submit && more_us > 0 ? EAGAIN : 0; }

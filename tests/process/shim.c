@@ -21,8 +21,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "../refusing_syscall.h"
-
 #define SECTOR 512
 
 struct control { /* as in shim.py */
@@ -192,16 +190,6 @@ ssize_t pwritev2(int fd, const struct iovec *parts, int count, off_t offset, int
 
 ssize_t pwritev64v2(int fd, const struct iovec *parts, int count, off64_t offset, int flags) {
     return put_synced(fd, parts, count, offset, flags);
-}
-
-static int misbehaves(void) {
-    return control && (control->room_bytes >= 0 || control->sync_ms || control->write_errno ||
-                       control->sync_errno || control->tear == 1);
-}
-
-/* Writes given to the kernel cannot be made to fail from here: then none are taken. */
-static int refusal(long number) {
-    return number == SYS_io_submit && misbehaves() ? EAGAIN : 0;
 }
 
 int clock_gettime(clockid_t clock, struct timespec *now) {
