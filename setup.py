@@ -11,6 +11,7 @@ import hashlib
 import os
 import shutil
 import sys
+import sysconfig
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -33,6 +34,10 @@ if BUILDS:
     # From Python 3.14 on, the processes that Cython starts would otherwise run this file anew.
     set_start_method("fork", force=True)
 
+# A Python that was built elsewhere may name a compiler that this machine does not have.
+if not shutil.which(sysconfig.get_config_var("CC").split()[0]):
+    os.environ.setdefault("CC", "cc")
+
 TRACE = bool(os.environ.get("PYRAFT_FAST_TRACE"))
 LEVEL = os.environ.get("PYRAFT_FAST_OPT", "1")  # of the C compiler: 0 builds in half the time
 JOBS = os.cpu_count() or 1
@@ -42,7 +47,7 @@ UNUSED_SECONDS_MAX = 7 * 24 * 3600
 BUILD_DIR = "build/cython-trace" if TRACE else "build/cython"
 NAMES = sorted(path.stem for path in Path("ext").glob("*.pyx"))
 # Python's own flags ask for debug information: five times the size, a quarter more time to build.
-FLAGS = ["-g0", "-include", "ext/cold_paths.h"]
+FLAGS = ["-g0", "-include", "ext/cold_paths.h", "-include", "ext/old_glibc.h"]
 # Warnings help whoever writes C, with PYRAFT_FAST_TRACE. They take a tenth of the compiler's time.
 QUIET = (
     "all", "sign-compare", "free-nonheap-object", "mismatched-dealloc", "stringop-overflow",
@@ -202,6 +207,9 @@ class BuildSideBySide(build_ext):
         for path in OBJECTS.iterdir():
             if path.stat().st_mtime < time.time() - UNUSED_SECONDS_MAX:
                 path.unlink()
+        # pyenv and conda add their own folders as library paths, which do not belong in a wheel.
+        linker = self.compiler.linker_so
+        self.compiler.linker_so = [flag for flag in linker if not flag.startswith("-Wl,-rpath,")]
         pool = ThreadPoolExecutor(JOBS)
         compile_some = self.compiler.compile
 

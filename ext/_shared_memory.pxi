@@ -1,6 +1,23 @@
 # Memory that both processes of a node map: a control page, and data behind it. Included by
 # _ring.pyx and _slot.pyx, which say what lies there.
 
+from cpython.exc cimport PyErr_SetFromErrno
+
+# Taken from C, because the Python builds that uv installs may lack os.memfd_create and the seals.
+cdef extern from *:
+    """
+    #include <fcntl.h>
+    #include <linux/memfd.h>
+    #include <sys/syscall.h>
+    #include <unistd.h>
+
+    static int sealable_memory(const char *name) {
+        return (int)syscall(SYS_memfd_create, name, MFD_CLOEXEC | MFD_ALLOW_SEALING);
+    }
+    """
+    const int F_ADD_SEALS, F_GET_SEALS, F_SEAL_GROW, F_SEAL_SEAL, F_SEAL_SHRINK
+    int sealable_memory(const char* name)
+
 cdef enum:
     CONTROL_BYTES = 4096
 
@@ -33,12 +50,13 @@ cdef class _Mapping:
 
 cdef int make_memory(str what, size_t length) except -1:
     """A descriptor of so many bytes that cannot shrink or grow; raises OSError."""
-    fd = os.memfd_create(f"pyraft-fast {what}", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+    cdef bytes name = f"pyraft-fast {what}".encode()
+    cdef int fd = sealable_memory(name)
+    if fd < 0:
+        PyErr_SetFromErrno(OSError)
     try:
         os.ftruncate(fd, length)
-        fcntl.fcntl(
-            fd, fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW | fcntl.F_SEAL_SEAL
-        )
+        fcntl.fcntl(fd, F_ADD_SEALS, F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL)
     except BaseException:
         os.close(fd)
         raise
@@ -52,9 +70,9 @@ cdef _Mapping map_memory(str what, int given, int fd, size_t least):
     """
     length = os.fstat(fd).st_size
     try:
-        seals = fcntl.fcntl(fd, fcntl.F_GET_SEALS)
+        seals = fcntl.fcntl(fd, F_GET_SEALS)
     except OSError:
         seals = 0
-    if not seals & fcntl.F_SEAL_SHRINK or length < CONTROL_BYTES + least:
+    if not seals & F_SEAL_SHRINK or length < CONTROL_BYTES + least:
         raise InvariantError(f"descriptor {given} is no {what} ({length} bytes, seals {seals})")
     return _Mapping(fd, length)

@@ -33,6 +33,7 @@ PROOF_SECONDS_MAX: Final = 2.0
 LOOKUP_SECONDS_MAX: Final = 5.0
 USER_TIMEOUT_MS: Final = 3000  # unacknowledged bytes for this long end a connection
 NOT_SENT_BYTES_MAX: Final = 256 * KIB  # that the kernel takes: what waits here shows what moves
+TCP_NOTSENT_LOWAT: Final = 25  # from linux/tcp.h; the Python builds that uv installs may lack it
 
 Connected = TypeVar("Connected", bound=asyncio.BaseProtocol)
 
@@ -117,7 +118,7 @@ async def _connect(protocol: Any, client_address: Address) -> asyncio.Transport:
         if sock is not None:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, USER_TIMEOUT_MS)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, NOT_SENT_BYTES_MAX)
+            sock.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, NOT_SENT_BYTES_MAX)
     except OSError as error:
         transport.abort()
         raise Unreachable(f"{client_address.peer} closed the connection at once") from error

@@ -259,6 +259,20 @@ def give_way() -> None:
     run_as_batch()
 
 
+def close_all_but(kept: int) -> None:
+    """Close every descriptor except `kept` and the three standard ones.
+
+    On some Python builds `os.closerange` tries each number in turn, and a container's limit can be
+    a billion. So the range ends at the highest open descriptor.
+    """
+    try:
+        end = max(map(int, os.listdir("/proc/self/fd"))) + 1
+    except OSError:  # /proc is not mounted, or every descriptor is in use
+        end = os.sysconf("SC_OPEN_MAX")
+    os.closerange(3, kept)
+    os.closerange(kept + 1, end)
+
+
 def write_and_exit(
     writer: int, path: str, meta: Meta, items: Callable[[], Iterable[Any]]
 ) -> NoReturn:
@@ -270,8 +284,7 @@ def write_and_exit(
         signal.set_wakeup_fd(-1)
         signal.signal(signal.SIGINT, signal.SIG_IGN)
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        os.closerange(3, writer)
-        os.closerange(writer + 1, os.sysconf("SC_OPEN_MAX"))
+        close_all_but(writer)
         os.set_blocking(writer, True)
         try:
             write_snapshot(path, meta, items(), look=parent_watch())
