@@ -2,6 +2,8 @@
 # Settings: PYTHON (which interpreter), VENV (where its environment lies), ARGS (more flags).
 
 PYTHON ?=
+# For `make wheels` and `make test-long`: PYTHON if it is set, or else every supported one here.
+PYTHONS ?= $(or $(PYTHON),$(shell tools/pythons.sh))
 VENV ?= .venv
 PORT ?= 5010
 DIR ?= data
@@ -12,7 +14,7 @@ ROOMS = core consensus machines rdb serving/* storage worker worker/*
 COMPILED = pyraft_fast/limits.py $(wildcard $(ROOMS:%=pyraft_fast/%/*.py))
 SOURCES = setup.py pyproject.toml pyraft_fast/version.py $(wildcard ext/* pyraft_fast/*.pxd $(ROOMS:%=pyraft_fast/%/*.pxd)) $(COMPILED)
 
-.PHONY: run wheel test test-long check bytecode fix clean bench crash fuzz hunt soak
+.PHONY: run wheel wheels test test-long check bytecode fix clean bench crash fuzz hunt soak
 
 ## Start one node on 127.0.0.1:$(PORT), its files in ./$(DIR); stop it with Ctrl-C.
 run: $(VENV)/.ready-run
@@ -23,6 +25,10 @@ run: $(VENV)/.ready-run
 wheel: $(VENV)/.ready-run
 	@$(BIN)/python -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir dist .
 	@echo "made $$(ls -t dist/pyraft_fast-*.whl | head -1); elsewhere: pip install THAT_FILE"
+
+## Tested manylinux wheels in ./dist, one for each of PYTHONS.
+wheels:
+	@tools/wheels.sh $(PYTHONS)
 
 ## Every check and test. Most tests wait for nodes, so files of them run side by side, long ones first
 ## (tests/conftest.py): WORKERS=1 for one after another, ARGS="-n 0 --pdb" to look into one.
@@ -37,9 +43,14 @@ PYTEST = env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m pytest
 bytecode: $(VENV)/.ready-test
 	@$(PYTEST) --collect-only --quiet >/dev/null || true
 
-## The same with what takes long, and with all cases where a test otherwise takes a sample.
+## All tests with all their cases, on each of PYTHONS. Each gets its own environment inside VENV.
 test-long:
-	PYRAFT_FAST_TEST_LONG=1 $(MAKE) test
+	@failed=; for python in $(or $(PYTHONS),python3); do \
+	    version=$$($$python -c 'import sysconfig; print(sysconfig.get_config_var("LDVERSION"))') && \
+	    PYRAFT_FAST_TEST_LONG=1 $(MAKE) test PYTHON=$$python VENV=$(VENV)/$$version \
+	        || failed="$$failed $$python"; \
+	done; \
+	[ -z "$$failed" ] || { echo "tests failed on:$$failed" >&2; exit 1; }
 
 ## Style and types only; changes nothing.
 check: $(VENV)/.ready-test

@@ -15,6 +15,7 @@ import os
 import re
 import subprocess
 import sys
+import sysconfig
 from fnmatch import fnmatch
 from itertools import chain
 from pathlib import Path
@@ -26,6 +27,7 @@ import tests
 from tests.samples import IS_LONG
 
 ROOT: Final = Path(__file__).resolve().parents[1]
+SUFFIX: Final = sysconfig.get_config_var("EXT_SUFFIX")  # other Pythons may have built here too
 SOURCES: Final = sorted(
     {
         *(ROOT / "pyraft_fast" / "core").glob("*.py"),
@@ -85,13 +87,13 @@ def test_nodes_run_what_is_compiled() -> None:
 
 
 def test_what_is_compiled_is_not_older_than_its_source() -> None:
-    built = min(path.stat().st_mtime for path in (ROOT / "pyraft_fast").glob("_*__mypyc.*.so"))
+    built = min(path.stat().st_mtime for path in (ROOT / "pyraft_fast").glob(f"_*__mypyc{SUFFIX}"))
     folders = {path.parent for path in SOURCES}
     known = [path for folder in folders for path in folder.glob("*.py")]  # numbers are compiled in
     known.append(ROOT / "pyraft_fast" / "limits.py")
     late = [path.name for path in known if path.stat().st_mtime > built]
     for path in TYPED:
-        (made,) = path.parent.glob(f"{path.stem}.*.so")
+        made = path.with_suffix(SUFFIX)
         sources = (path, path.with_suffix(".py"))
         late += [one.name for one in sources if one.stat().st_mtime > made.stat().st_mtime]
     assert not late, f"changed since they were compiled, which `make test` does: {late}"

@@ -1,0 +1,40 @@
+#!/bin/sh
+# Builds a manylinux wheel for each given interpreter, tests it outside the checkout, and moves it
+# to ./dist if it works.
+# Usage: tools/wheels.sh PYTHON...
+set -eu
+
+if [ $# = 0 ]; then
+    echo "no Python to build for; name one with: make wheels PYTHONS=/path/to/python3" >&2
+    exit 1
+fi
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+trap 'exit 130' INT TERM
+unset PYTHONPATH
+export PIP_DISABLE_PIP_VERSION_CHECK=1
+export PYRAFT_FAST_OBJECTS="${PYRAFT_FAST_OBJECTS:-$PWD/build/objects}"
+
+quietly() { # show a command's output only if it fails
+    "$@" >"$work/log" 2>&1 || { cat "$work/log" >&2; exit 1; }
+}
+
+"$1" -m venv "$work/tools"
+tools=$work/tools/bin
+quietly "$tools/pip" install auditwheel build patchelf
+# Building from an sdist keeps the leftovers of earlier builds out of the wheels.
+quietly "$tools/python" -m build --sdist --outdir "$work" .
+mkdir -p dist
+
+for python in "$@"; do
+    echo "building for $("$python" -V); this takes a few minutes the first time"
+    venv=$work/venv
+    "$python" -m venv --clear "$venv"
+    quietly "$venv/bin/pip" wheel --no-deps --wheel-dir "$venv/built" "$work"/*.tar.gz
+    quietly env PATH="$tools:$PATH" auditwheel repair --wheel-dir "$venv/tagged" "$venv"/built/*.whl
+    wheel=$(echo "$venv"/tagged/*.whl)
+    quietly "$venv/bin/pip" install --only-binary :all: "$wheel"
+    quietly "$venv/bin/python" tools/smoke_test.py
+    mv "$wheel" dist/
+    echo "built and tested dist/${wheel##*/}"
+done
