@@ -10,7 +10,7 @@ from zlib import crc32
 
 import pytest
 
-from pyraft_fast._elements import EARLY_END, HashOrder, between, keys_at, places_of
+from pyraft_fast._elements import EARLY_END, HashOrder, between, keys_at, layouts_hold, places_of
 from pyraft_fast.worker.types import RedisList
 from tests.samples import sample
 
@@ -205,6 +205,7 @@ def test_elements_of_lists_are_found(kind: Callable[..., Any], backwards: bool) 
 
 
 @pytest.mark.parametrize("kind", [list, deque])
+@pytest.mark.skipif(not layouts_hold, reason="the plain way searches a copy")
 def test_a_list_that_changes_meanwhile_is_noticed(kind: Callable[..., Any]) -> None:
     class Odd:
         def __eq__(self, other: object) -> bool:
@@ -218,6 +219,7 @@ def test_a_list_that_changes_meanwhile_is_noticed(kind: Callable[..., Any]) -> N
         places_of(items, "none", 1, 999, False)
 
 
+@pytest.mark.skipif(not layouts_hold, reason="the plain way searches a copy")
 def test_elements_that_are_replaced_meanwhile_do_no_harm() -> None:
     class Odd:
         def __eq__(self, other: object) -> bool:

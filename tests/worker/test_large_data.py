@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._digest import storable
+from pyraft_fast._elements import layouts_hold
 from pyraft_fast._entry import Packed
 from pyraft_fast.worker.commands import picks
 from pyraft_fast.worker.data.agreement import Agreement
@@ -168,6 +169,7 @@ def test_random_fields_are_the_same_on_all_nodes_whatever_their_gaps() -> None:
         assert gapped.run("hrandfield", "h", count) == compact.run("hrandfield", "h", count)
 
 
+@pytest.mark.skipif(not layouts_hold, reason="the plain way takes a pass")
 def test_a_plain_read_draws_fields_evenly_without_a_pass(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:

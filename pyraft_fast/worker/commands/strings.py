@@ -34,6 +34,7 @@ from pyraft_fast.worker.words import (
 
 COMMANDS: Final = Commands("string")
 
+_SHORT_BYTES: Final = 4096  # concatenating ASCII strings up to this length beats changing them
 _TIMES: Final = frozenset({"EX", "PX", "EXAT", "PXAT"})
 
 
@@ -332,6 +333,13 @@ def do_append(node: Any, words: Words) -> int:
     if not store.has_for_write(key):
         store.put(key, words[2])
         return len(raw(shown(words[2])))
+    old, word = dict.get(store.data, key), words[2]
+    if type(old) is str and type(word) is str and len(old) + len(word) < _SHORT_BYTES:
+        joined = old + word
+        if joined.isascii():
+            _check_size(len(joined))
+            store.data.keep(key, joined)
+            return len(joined)
     size = find_string(store, key).size
     added = raw(shown(words[2]))
     _check_size(size + len(added))
