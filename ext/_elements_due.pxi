@@ -21,17 +21,37 @@ cdef Py_ssize_t count_present(object data, list keys) except -1:
     return present
 
 
+cdef bint skip_to(object data, Py_ssize_t* place, PyObject* wanted) noexcept:
+    """Move `place` past a key of `data`. If it is not ahead, set `place` to -1 and return False."""
+    cdef PyObject* key
+    while place[0] >= 0 and PyDict_Next(data, place, &key, NULL):
+        if key == wanted or (
+            PyUnicode_CheckExact(key) and PyUnicode_CheckExact(wanted) and is_text(key, wanted)
+        ):
+            return True
+    place[0] = -1
+    return False
+
+
 def count_between(object data, object deadlines, low, high, /):
-    """How many keys of `data` have a deadline from `low` to `high`, inclusive."""
+    """How many keys of `data` have a deadline from `low` to `high`, inclusive.
+
+    Keys that were loaded together are in the same order in both dicts. While that holds, we walk
+    the two side by side, which is several times faster than looking each key up.
+    """
     cdef PyObject* key
     cdef PyObject* deadline
-    cdef Py_ssize_t place = 0, count = 0
+    cdef Py_ssize_t place = 0, data_place = 0, count = 0
     cdef list keys = []
     need_dict(data)
     need_dict(deadlines)
     while PyDict_Next(deadlines, &place, &key, &deadline):
         name, due = <object> key, <object> deadline
-        if low <= due <= high:
+        if not low <= due <= high:
+            continue
+        if skip_to(data, &data_place, <PyObject*> name):
+            count += 1
+        else:
             keys.append(name)
             if len(keys) == AHEAD_MAX:
                 count += count_present(data, keys)

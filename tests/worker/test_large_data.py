@@ -136,6 +136,8 @@ def test_default_pages_grow_with_the_keyspace(options: str, size: int) -> None:
 def test_dbsize_leaves_out_few_or_many_expired_keys() -> None:
     node, dice = FakeNode(), Random(1)
     node.store.agree(Agreement(level=3, shift_ms=3))
+    for at in range(300):  # these are in the same order as their deadlines
+        node.run("set", f"first {at}", "v", "px", str(1 + 3 * at))
     for at in range(6000):  # some deadlines are replaced, and some have no key
         key = dice.choice((str, int))(dice.randrange(2000))
         if at % 9:
