@@ -5,7 +5,7 @@
 # handler sets is looked at where it is set, and raises there. What it changes in place, in a
 # container that it fetched, shows when it is done.
 #
-# Here is the quick way of what is in order. `worker.data.keeping` has the rest: it says what is wrong,
+# This is the fast path for valid values. `worker.data.keeping` has the rest: it says what is wrong,
 # puts back what was there before, and copies.
 
 cdef enum:

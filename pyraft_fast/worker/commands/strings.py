@@ -340,6 +340,7 @@ def do_append(node: Any, words: Words) -> int:
             _check_size(len(joined))
             store.data.keep(key, joined)
             return len(joined)
+    old = None  # a second reference would force `overwrite` to copy the string
     size = find_string(store, key).size
     added = raw(shown(words[2]))
     _check_size(size + len(added))
