@@ -41,7 +41,7 @@ LAW: dict[str, set[str]] = {
     | {"_dice", "_digest", "_elements", "_entry", "_glob", "_hll", "_lua", "_memory", "_ranks"}
     | {"_resp"},
     "serving": GROUND
-    | {"common", "future", "link", "security", "storage", "worker", "protocol", "_system"}
+    | {"common", "future", "link", "security", "storage", "worker", "protocol", "rdb", "_system"}
     | CODECS,
     "machines": GROUND | {"future", "protocol", "worker", "_digest", "_elements", "_entry"},
     "ready": {"errors", "machines"},  # as any program could write them

@@ -17,6 +17,7 @@ from pyraft_fast.errors import CommandError, ConfigError, RaftException
 from pyraft_fast.protocol.replies import NO_REPLY, Map, Status, Verbatim
 from pyraft_fast.read_level import parse_level
 from pyraft_fast.serving.clients import (
+    exporting,
     monitoring,
     subscribing,
     tracking,
@@ -48,6 +49,7 @@ for _name in ("ping", "echo", "readonly", "readwrite"):  # they need neither a n
 
 COMMANDS.update(subscribing.COMMANDS)
 COMMANDS.update(monitoring.COMMANDS)
+COMMANDS.update(exporting.COMMANDS)
 
 Words = list[str]
 

@@ -64,7 +64,7 @@ _ADMIN: Final = "admin dangerous"
 _OTHERS: Final = {
     **each("add_node bgsave checkpoint debug del_node getlog lastsave monitor", _ADMIN),
     **each("raft raft.as raft.as_ro raft.backup raft.shutdown role save sentinel", _ADMIN),
-    **each("bgrewriteaof raft.upgrade raft.versions shutdown", _ADMIN),
+    **each("bgrewriteaof raft.upgrade raft.versions replconf shutdown sync", _ADMIN),
     **each("command raft.clock raft.end raft.once readonly readwrite wait", "connection"),
     **each("acl client cluster config function memory object pubsub script time", ""),
     **each("module xgroup xinfo", ""),
@@ -120,7 +120,7 @@ CHANNELS: Final = {  # how many leading arguments are channels; None: all
     "publish": 1, "spublish": 1, "subscribe": None, "ssubscribe": None, "psubscribe": None,
 }  # fmt: skip
 # These commands use keys that their arguments do not name.
-_ANY_KEY: Final = frozenset({"getdump", "raft.backup", "tget", "tls", "tmk", "trm", "tset"})
+_ANY_KEY: Final = frozenset({"getdump", "raft.backup", "sync", "tget", "tls", "tmk", "trm", "tset"})
 
 
 class Facts(NamedTuple):

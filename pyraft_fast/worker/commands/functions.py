@@ -13,6 +13,7 @@ from pyraft_fast.errors import CommandError, NotBusy, RaftException
 from pyraft_fast.protocol.replies import Map, Status
 from pyraft_fast.rdb.payload import dump_libraries, restore_libraries
 from pyraft_fast.worker import growth
+from pyraft_fast.worker.commands.dumping import NEWER_FORMATS_LEVEL
 from pyraft_fast.worker.commands.scripts import run, sha_of
 from pyraft_fast.worker.data.libraries import Function, Libraries, Library
 from pyraft_fast.worker.records import Commands
@@ -203,7 +204,7 @@ def _restore(node: Any, words: Words) -> None:
         raise CommandError(
             "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."
         )
-    codes = restore_libraries(raw(str(words[2])))
+    codes = restore_libraries(raw(str(words[2])), node.store.level >= NEWER_FORMATS_LEVEL)
     together = Libraries()
     if policy != "FLUSH":
         together.take(node.store.libraries)

@@ -1,0 +1,141 @@
+"""SYNC and REPLCONF: enough of a replica's handshake for `redis-cli --rdb`.
+
+A forked child encodes the data into a pipe, and the loop relays the bytes as fast as the client
+reads them. The length is not known in advance, so the file is framed as in Redis' diskless
+replication: `$EOF:<marker>`, the file, and the marker again. If the child fails, the marker is
+missing and the client reports an error. No stream of writes follows, so replicas are turned away.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import os
+import secrets
+import signal
+import threading
+from typing import Any, Final, NoReturn
+
+from pyraft_fast.errors import CommandError, RaftException, TryAgain
+from pyraft_fast.future import Future
+from pyraft_fast.limits import BACKUPS_MAX, KIB
+from pyraft_fast.protocol.replies import NO_REPLY, Status
+from pyraft_fast.rdb.files import Library, write_file
+from pyraft_fast.serving.clients.calls import Call
+from pyraft_fast.serving.clients.parked import Parked
+from pyraft_fast.serving.snapshots.backups import IDLE_SECONDS
+from pyraft_fast.serving.snapshots.snapshot import fork, give_way
+from pyraft_fast.worker.commands.dumping import rdb_entries
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.words import Words, option
+
+COMMANDS: Final = Commands("server")
+PIECE_BYTES: Final = 64 * KIB
+POLL_SECONDS: Final = 0.01  # while the client is not reading
+
+
+@COMMANDS.connection("REPLCONF [option value ...]", "3.0.0", "Prepares a connection for SYNC.")
+def replconf(connection: Any, words: Words) -> Any:
+    if all(option(word) in ("CAPA", "RDB-ONLY") for word in words[1::2]):
+        return Status("OK")
+    # A replica would ignore the error, and then fetch all data over and over.
+    return {"quit_after_send": CommandError("replication is not supported, only redis-cli --rdb")}
+
+
+@COMMANDS.connection("SYNC", "1.0.0", "Sends the keys as an RDB file, and closes the connection.")
+def sync(connection: Any, words: Words) -> Export:
+    clients = connection.front.clients.values()
+    if sum(isinstance(client.parked, Export) for client in clients) >= BACKUPS_MAX:
+        raise TryAgain(f"this node is already sending {BACKUPS_MAX} RDB files")
+    return Export(connection)
+
+
+class Export(Parked):
+    """One transfer. It starts after a linearizable read, so it has every acknowledged write."""
+
+    def __init__(self, connection: Any) -> None:
+        super().__init__(("sync",))
+        self.otherwise = NO_REPLY
+        self._connection = connection
+        self._loop = connection.front.loop
+        self._pipe = self._pid = 0
+        read = Call(["raft.clock"], 0, Future())
+        read.level = connection.front.reader.read_queue.linearizable
+        read.future.add_done_callback(lambda done: self._loop.call_soon(self._start, done.value))
+        connection.front.calls.submit(read)
+        connection.front.flush_soon()
+
+    def _start(self, read: Any) -> None:
+        front = self._connection.front
+        error = read if isinstance(read, RaftException) else front.gate.unavailable()
+        if error is not None or self.done():
+            self.set(error)
+            return
+        try:
+            self._pipe, writer = os.pipe()
+            with open(writer, "wb", PIECE_BYTES) as file, front.host.data_lock:
+                self._pid = fork()
+                if not self._pid:
+                    _write_and_exit(front.host.store, file)
+        except OSError as failure:
+            self.leave(TryAgain(f"cannot start the transfer: {failure.strerror}"))
+        else:
+            self._loop.add_reader(self._pipe, self._relay)
+
+    def _relay(self) -> None:
+        piece = os.read(self._pipe, PIECE_BYTES)
+        self._connection.emit({"bypass": piece})
+        if not piece:
+            self.leave(NO_REPLY)
+        elif self._connection.crowded() and not self.done():
+            self._loop.remove_reader(self._pipe)
+            self._resume(self._loop.time() + IDLE_SECONDS)
+
+    def _resume(self, deadline: float) -> None:
+        if self.done():
+            return
+        if not self._connection.writing_paused:
+            self._loop.add_reader(self._pipe, self._relay)
+        elif self._loop.time() < deadline:
+            self._loop.call_later(POLL_SECONDS, self._resume, deadline)
+        else:
+            self._connection.cut()
+
+    def leave(self, answer: Any) -> None:
+        """End the transfer, whether or not it is complete, and close the connection."""
+        if not self.set(NO_REPLY if self._pid else answer):
+            return
+        if self._pipe:
+            self._loop.remove_reader(self._pipe)
+            os.close(self._pipe)
+        if self._pid:
+            threading.Thread(target=_reap, args=[self._pid], daemon=True).start()
+        self._connection.close()
+
+
+def _reap(pid: int) -> None:
+    with contextlib.suppress(OSError):  # the user's program may reap children itself
+        if not os.waitpid(pid, os.WNOHANG)[0]:
+            os.kill(pid, signal.SIGKILL)
+            os.waitpid(pid, 0)
+
+
+def _write_and_exit(store: Store, file: Any) -> NoReturn:
+    """The child. If the node dies, the next write fails and ends it."""
+    try:
+        gc.disable()  # a collection would copy every page it marks
+        give_way()
+        signal.set_wakeup_fd(-1)
+        for fd in set(map(int, os.listdir("/proc/self/fd"))) - {file.fileno()}:
+            with contextlib.suppress(OSError):
+                os.close(fd)
+        marker = secrets.token_hex(20).encode()
+        entries = rdb_entries(store.dump_items(), store.shift_ms)
+        supported = (one for one in entries if isinstance(one, Library) or not one.trouble)
+        file.write(b"$EOF:%s\r\n" % marker)
+        file.writelines(write_file(supported))
+        file.write(marker)
+        file.flush()
+    finally:
+        os._exit(0)
