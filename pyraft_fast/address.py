@@ -1,7 +1,7 @@
-"""Addresses as people type them: `ip:port`, `host:port`, `[v6]:port`, `:port`, and member lists.
+"""Parse addresses (`ip:port`, `host:port`, `[v6]:port`, `:port`) and member lists.
 
-Parsing never looks a name up. Names are resolved where a connection is made, so that a restarted
-pod with a new address, or a name that does not exist yet, is a matter of trying again.
+Host names are resolved when a connection is made, not here. If a restarted pod has a new address or
+a name does not exist yet, the next attempt picks up the change.
 """
 
 from __future__ import annotations
@@ -31,19 +31,19 @@ class Address(NamedTuple):
 
     @property
     def peer(self) -> Address:
-        """Where the same node listens for other nodes."""
+        """The address at which the same node listens for other nodes."""
         return Address(self.host, self.port + 1)
 
 
 def address_of(where: object) -> str:
-    """Where one side of a socket is, as text; "" where that is no address, but a file."""
+    """Format one end of a socket as text. Returns "" for a Unix socket."""
     return str(Address(*where[:2])) if isinstance(where, tuple) else ""
 
 
 def parse_address(text: str, default_host: str | None = None) -> Address:
-    """Read `host:port` or `[v6]:port`; `:port` stands for `default_host`, or this machine's name.
+    """Parse `host:port` or `[v6]:port`.
 
-    Raises ConfigError naming the text when it is neither.
+    A bare `:port` means `default_host`, or this machine. Raises ConfigError for anything else.
     """
     if not isinstance(text, str):
         raise ConfigError(f"address {text!r} must be a str: HOST:PORT")
@@ -63,7 +63,7 @@ def parse_address(text: str, default_host: str | None = None) -> Address:
 
 
 class GuessedAddress(str):
-    """An address "host:port" of which only the port was given."""
+    """A "host:port" address whose host we filled in, because only the port was given."""
 
 
 def read_address(text: str) -> str:
@@ -73,11 +73,11 @@ def read_address(text: str) -> str:
 
 
 def own_host() -> str:
-    """The IP at which others reach this machine, as far as it can be told.
+    """Guess the IP address at which other machines reach this one.
 
-    It is what the machine's own name stands for. Where that is for the machine alone, as 127.0.1.1
-    on Debian, or is another machine's by now, it is the address towards other networks. Without one
-    it is the former, or the name.
+    Normally the host name resolves to it. If that gives a loopback address (127.0.1.1 on Debian) or
+    one that now belongs to another machine, we use the address of the outward interface. The last
+    resorts are the resolved address and then the name itself.
     """
     name = socket.gethostname()
     try:
@@ -90,7 +90,7 @@ def own_host() -> str:
 
 
 def _is_here(host: str) -> bool:
-    """Is this IPv4 address one of this machine?"""
+    """Whether this IPv4 address belongs to this machine."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
             probe.bind((host, 0))
@@ -100,12 +100,12 @@ def _is_here(host: str) -> bool:
 
 
 def is_loopback(host: str) -> bool:
-    """Does this IP, or `localhost`, mean the machine that uses it, on every machine?"""
+    """Whether `host` is a loopback address or `localhost`."""
     return host.startswith("127.") or host in ("::1", "localhost")
 
 
 def _outward_host() -> str:
-    """The IPv4 address of the interface of the default route, or of the only one; "" if neither."""
+    """The IPv4 address of the default route's interface, or of the only interface, or else ""."""
     default = ""
     others: list[str] = []
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asked:
@@ -114,7 +114,7 @@ def _outward_host() -> str:
             request = struct.pack("256s", name.encode())
             try:
                 answer = fcntl.ioctl(asked.fileno(), ASK_ADDRESS, request)
-            except OSError:  # it has none
+            except OSError:  # no IPv4 address
                 continue
             host = socket.inet_ntoa(answer[20:24])
             if name == outward:
@@ -135,7 +135,7 @@ def _default_interface() -> str:
 
 
 def check_nid(nid: str) -> str:
-    """Refuse node ids that could not be shown or used in a file name; returns `nid`."""
+    """Return `nid`, or raise ConfigError if it cannot be printed or used in a file name."""
     if not isinstance(nid, str):
         raise ConfigError(f"node id {nid!r} must be a str")
     if not nid or len(nid.encode("utf-8", "surrogateescape")) > NID_BYTES_MAX:
@@ -146,10 +146,10 @@ def check_nid(nid: str) -> str:
 
 
 def parse_ensemble(text: str | None) -> dict[str, str]:
-    """Read `-e`: comma-separated `NID/HOST:PORT` or `HOST:PORT` into {nid: "host:port"}.
+    """Parse `-e`, a comma-separated list of `NID/HOST:PORT` or `HOST:PORT`, into {nid: address}.
 
-    An entry without an id is filed under `__TEMP_host:port__`, as pyraft does, until its node
-    says who it is. Raises ConfigError for an empty list, a bad entry or an id given twice.
+    As in pyraft, an entry without an id is filed under `__TEMP_host:port__` until its node
+    identifies itself. Raises ConfigError for an empty list, a bad entry or a duplicate id.
     """
     ensemble: dict[str, str] = {}
     if text is None:
@@ -168,9 +168,9 @@ def parse_ensemble(text: str | None) -> dict[str, str]:
 
 
 def other_members(ensemble: Mapping[str, str] | None, nid: str, address: str) -> dict[str, str]:
-    """A member list without the node `nid` at `address` itself.
+    """Return the member list without this node, which is `nid` at `address`.
 
-    Raises ConfigError for what is no map of ids to addresses.
+    Raises ConfigError unless `ensemble` maps ids to addresses.
     """
     if ensemble is not None and not isinstance(ensemble, Mapping):
         raise ConfigError(f"the member list {ensemble!r} must be a dict: id to HOST:PORT")
@@ -185,7 +185,7 @@ def other_members(ensemble: Mapping[str, str] | None, nid: str, address: str) ->
 
 
 def listed_members(ensemble: Mapping[str, str]) -> list[tuple[str, str]]:
-    """The pairs (nid or "", "host:port") that a member list stands for."""
+    """Return a member list as (nid, "host:port") pairs, with "" for an unknown id."""
     return [
         ("" if nid.startswith(TEMP_PREFIX) else nid, address) for nid, address in ensemble.items()
     ]

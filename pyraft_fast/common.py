@@ -1,7 +1,7 @@
-"""What pyraft's `common` module offered, under the same names.
+"""The contents of pyraft's `common` module, under the same names.
 
-The `ERROR_*` names are ready-made errors a handler may *return*; raise a fresh `RaftException`
-instead of raising one of them.
+The `ERROR_*` constants are shared instances for a handler to *return*. To raise an error, create a
+new `RaftException`.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ __all__ = [
 
 LOG_MAX_DEFAULT: Final = 100_000
 CONF_LOG_MAX: int = LOG_MAX_DEFAULT  # commands applied between two automatic snapshots
-CONF_LOG_FILE_MAX: int = 10_000  # kept for its name; log files are bounded in bytes
-CONF_VOTING_TIME: float = 1.0  # kept for its name; see --election-ms
-CONF_PING_TIMEOUT: float = 5  # kept for its name; see --election-ms
+CONF_LOG_FILE_MAX: int = 10_000  # ignored: log files are limited in bytes
+CONF_VOTING_TIME: float = 1.0  # ignored: see --election-ms
+CONF_PING_TIMEOUT: float = 5  # ignored: see --election-ms
 
 ERROR_CAST: Final = CommandError("number format error")
 ERROR_APPEND_ENTRY: Final = RaftException("append entry failed")
@@ -41,7 +41,7 @@ ERROR_INVALID_PARAM: Final = CommandError("invalid parameter")
 
 
 def intcast(src: int | str) -> int | None:
-    """Read a decimal integer, negative ones too; None when `src` is none."""
+    """Parse a decimal integer, which may be negative. Returns None if `src` is not one."""
     if isinstance(src, int):
         return src
     try:

@@ -1,7 +1,7 @@
-"""For modules that are compiled by mypyc (setup.py lists them); no effect on their sources.
+"""`mypyc_attr` for the modules that mypyc compiles (see setup.py), without a run-time dependency.
 
-`mypyc_attr(allow_interpreted_subclasses=True)` lets Python classes inherit from a compiled one, as
-the simulator's do to look at each step.
+`mypyc_attr(allow_interpreted_subclasses=True)` lets Python classes inherit from a compiled class.
+The simulator does that to inspect each step.
 """
 
 from __future__ import annotations
@@ -15,5 +15,5 @@ else:
     T = TypeVar("T")
 
     def mypyc_attr(**_: object) -> Callable[[T], T]:
-        """Leave a class as it is."""
+        """Return a decorator that does nothing."""
         return lambda cls: cls

@@ -1,10 +1,10 @@
-"""A node inside a program: `with` in a plain one, `async with` in one that has an event loop.
+"""Run a node inside a program, using `with` or `async with`.
 
-Either way the body runs while the node can answer, and behind it the node has ended in order,
-however the body ends. Where the program leaves signals to Python, SIGTERM and SIGHUP end the body
-as Ctrl-C does, by an exception, and the program with status 0.
+The block starts once the node can answer commands. However the block exits, the node has shut down
+cleanly afterwards. Unless the program handles SIGTERM and SIGHUP itself, they interrupt the block
+with an exception, as Ctrl-C does, and the program exits with status 0.
 
-Nothing here blocks the event loop: what takes time is done in a thread.
+Slow steps run in a thread, so nothing here blocks the event loop.
 """
 
 from __future__ import annotations
@@ -21,23 +21,23 @@ from pyraft_fast.future import Future, in_thread
 from pyraft_fast.life import Life
 from pyraft_fast.serving.process.signals import LOOK_SECONDS, looking, on_signals
 
-ENDING: Final = (signal.SIGTERM, signal.SIGHUP)  # Python itself makes an exception of SIGINT
+ENDING: Final = (signal.SIGTERM, signal.SIGHUP)  # Python already turns SIGINT into an exception
 SelfT = TypeVar("SelfT", bound="Embedded")
 
 
 @dataclasses.dataclass(slots=True)
 class Visit:
-    """How a program is in its node's body."""
+    """The state of the `with` block that a program runs its node in."""
 
     signals: contextlib.ExitStack = dataclasses.field(default_factory=contextlib.ExitStack)
-    starting: Future | None = None  # in another thread
+    starting: Future | None = None  # the start, which runs in another thread
     coroutine: asyncio.Task[object] | None = None
-    is_served: bool = False  # it does nothing but wait for the node's end
-    is_told: bool = False  # by a signal to end
+    is_served: bool = False  # the block is in `wait_stopped`
+    is_told: bool = False  # a signal has asked the block to exit
 
 
 class Embedded(Life):
-    """The part of a node that a program enters and leaves."""
+    """The context manager methods of a node."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -46,7 +46,7 @@ class Embedded(Life):
     # In a thread
 
     def __enter__(self: SelfT) -> SelfT:
-        """Start the node and wait until it can answer. Raises as `start` and `wait_ready`."""
+        """Start the node and wait until it can answer. See `start` and `wait_ready` for errors."""
 
         def end() -> NoReturn:
             raise SystemExit(0)
@@ -61,14 +61,14 @@ class Embedded(Life):
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Stop the node in order."""
+        """Shut the node down cleanly."""
         with self._visit.signals.pop_all():
             self._finish()
 
     # In an event loop
 
     async def __aenter__(self: SelfT) -> SelfT:
-        """The same without blocking the loop. The tasks of the leader run in it, too."""
+        """Like `__enter__`, without blocking the loop. Leader tasks will run in this loop."""
         loop = self._keeper.loop = asyncio.get_running_loop()
         self._visit.coroutine, self._visit.is_told = asyncio.current_task(), False
 
@@ -92,7 +92,7 @@ class Embedded(Life):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
     ) -> None:
-        """Stop the node in order, also if this is cancelled, which counts when that is done."""
+        """Shut the node down cleanly. A cancellation takes effect only after the shutdown."""
         is_cancelled = isinstance(error, asyncio.CancelledError)
         with self._visit.signals.pop_all():
             try:
@@ -107,9 +107,9 @@ class Embedded(Life):
             raise SystemExit(self._exit.status) from None
 
     def _finish(self) -> None:
-        """Stop the node, which may still start."""
+        """Stop the node, which may still be starting."""
         while self._visit.starting is not None and not self._visit.starting.done():
-            if self.engine.running:  # a start does not see what was said before that
+            if self.engine.running:  # start() would overlook an earlier shutdown()
                 self.shutdown()
             with contextlib.suppress(Exception):
                 self._visit.starting.get(LOOK_SECONDS)
@@ -118,7 +118,7 @@ class Embedded(Life):
         self.join()
 
     def _tell(self) -> None:
-        """A signal came that the program does not handle."""
+        """React to a signal that the program does not handle itself."""
         if self._visit.is_served:
             self.shutdown()
         elif self._visit.coroutine is not None:
@@ -127,14 +127,14 @@ class Embedded(Life):
 
     @contextlib.asynccontextmanager
     async def lifespan(self, _app: object) -> AsyncIterator[None]:
-        """The same for a web application: `FastAPI(lifespan=node.lifespan)`."""
+        """Run the node with a web application: `FastAPI(lifespan=node.lifespan)`."""
         async with self:
             yield
 
     async def wait_stopped(self) -> int:
-        """Let the node serve until it is told to stop; returns its `exit_status`.
+        """Serve until the node stops, and return its `exit_status`.
 
-        By Ctrl-C, SIGTERM or SIGHUP, where the program does not handle them, or by `shutdown()`.
+        `shutdown()` stops it. So do Ctrl-C, SIGTERM and SIGHUP, unless the program handles them.
         """
         loop = asyncio.get_running_loop()
         self._visit.is_served = True
@@ -147,7 +147,7 @@ class Embedded(Life):
 
 
 async def _see_through(future: Future) -> None:
-    """Wait for what must come to its end. Who is cancelled meanwhile is cancelled then."""
+    """Wait for `future`, deferring any cancellation until it is done."""
     cancelled: asyncio.CancelledError | None = None
     while not future.done():
         try:

@@ -1,13 +1,12 @@
-"""One tree of errors, each with the code word a Redis client sees.
+"""The exception hierarchy. Each class has the code word that a Redis client sees.
 
-The class says what a caller may conclude, which matters most for writes: `TryAgain` and
-`ClusterDown` promise that the command did not happen, `Uncertain` says that it may have.
-`InvariantError` is different from all others: it means that this program is wrong, and the
-process that raised it must stop rather than go on.
+The class tells a caller what it may conclude, which matters most for writes. `TryAgain` and
+`ClusterDown` guarantee that the command did not run. `Uncertain` means that it may have run.
+`InvariantError` means a bug in this package, and the process that raised it must stop.
 
-An error may also be the value of a request. Then it is false, since a program that asks
-`if node.request("setnx", ...)` must not go on. Raised, or made by a program itself, it is true as
-any exception is: much code tells by that whether there was one.
+A request may return an error instead of raising it. A returned error is falsy, so that `if
+node.request("setnx", ...)` does not mistake it for success. An error that was raised, or that a
+program created itself, is truthy like any exception, because much code relies on `if error:`.
 """
 
 from __future__ import annotations
@@ -27,17 +26,18 @@ class RaftException(Exception):
         return not self._is_value or self.__traceback__ is not None
 
     def wire(self) -> str:
-        """The error line without its leading `-` and CR LF; control characters become blanks."""
+        """The error line without the leading `-` and the CR LF. Line breaks become spaces."""
         text = f"{self.code} {self}" if self.code else str(self)
         return text.replace("\r", " ").replace("\n", " ")
 
 
 def own(error: ErrorT, is_value: bool = False) -> ErrorT:
-    """A copy for one caller alone: an outage tells many the same, and each may raise it.
+    """Copy an error for one caller.
 
-    With `is_value` it is false as long as nobody raises it.
+    In an outage many callers get the same error, and each of them may raise it. With `is_value`,
+    the copy is falsy until it is raised.
     """
-    copy = type(error).__new__(type(error), *error.args)  # a class may ask for other arguments
+    copy = type(error).__new__(type(error), *error.args)  # a subclass's __init__ may differ
     copy.args = error.args
     copy.__dict__.update(error.__dict__, _is_value=is_value)
     copy.__cause__ = error.__cause__
@@ -45,7 +45,7 @@ def own(error: ErrorT, is_value: bool = False) -> ErrorT:
 
 
 class CommandError(RaftException):
-    """The command is refused as it stands: unknown, wrong arguments, bad value."""
+    """The command is invalid: an unknown name, wrong arguments or a bad value."""
 
 
 class WrongType(CommandError):
@@ -60,51 +60,51 @@ class WrongType(CommandError):
 
 
 class BusyKey(CommandError):
-    """RESTORE of a key that is there already."""
+    """RESTORE of a key that already exists."""
 
     code = "BUSYKEY"
 
 
 class BadPayload(CommandError):
-    """Bytes that should be a value in Redis' own format are damaged, or none."""
+    """A value in Redis' serialization format is damaged, or is not in that format."""
 
 
 class NoScript(CommandError):
-    """EVALSHA of a script that was not loaded, or that made room for others."""
+    """EVALSHA of a script that was never loaded or has been evicted."""
 
     code = "NOSCRIPT"
 
 
 class NotBusy(CommandError):
-    """SCRIPT KILL, while no script runs."""
+    """SCRIPT KILL while no script is running."""
 
     code = "NOTBUSY"
 
 
 class NoGroup(CommandError):
-    """A stream has no such group of consumers, or is not there."""
+    """The stream or its consumer group does not exist."""
 
     code = "NOGROUP"
 
 
 class BusyGroup(CommandError):
-    """XGROUP CREATE of a group that is there already."""
+    """XGROUP CREATE of a group that already exists."""
 
     code = "BUSYGROUP"
 
 
 class HandlerError(RaftException):
-    """A handler raised; the message names the handler. Its earlier changes stay."""
+    """The named handler raised an exception. The changes it made before that are kept."""
 
 
 class ProtocolError(RaftException):
-    """A client or peer broke its protocol; that one connection is answered and closed."""
+    """A client or peer violated the protocol. Its connection gets this error and is closed."""
 
 
 class ReplyError(RaftException):
-    """An error that the other side of a connection answered; the text is the line as it came.
+    """An error reply from the other end of a connection.
 
-    `code` is its first word, empty when there is none.
+    The message is the line as received. `code` is its first word, if any.
     """
 
     _is_value = True
@@ -114,7 +114,7 @@ class ReplyError(RaftException):
         self.code = text.partition(" ")[0]
 
     def wire(self) -> str:
-        """The line as it came; control characters become blanks."""
+        """The line as received. Line breaks become spaces."""
         return str(self).replace("\r", " ").replace("\n", " ")
 
 
@@ -137,7 +137,7 @@ class NoAuth(RaftException):
 
 
 class Denied(RaftException):
-    """Protected mode keeps clients of other machines out."""
+    """Protected mode refuses clients on other machines."""
 
     code = "DENIED"
 
@@ -155,56 +155,56 @@ class NoPerm(RaftException):
 
 
 class Loading(RaftException):
-    """The node still recovers its state; nothing was executed."""
+    """The node is still loading its state. The command did not run."""
 
     code = "LOADING"
 
 
 class OutOfMemory(RaftException):
-    """The node has no more memory to give; the command surely did not happen."""
+    """The node is out of memory. The command did not run."""
 
     code = "OOM"
 
 
 class TryAgain(RaftException):
-    """Leadership moves or a limit is reached; the command surely did not happen."""
+    """Leadership is changing or a limit was reached. The command did not run."""
 
     code = "TRYAGAIN"
 
 
 class ClusterDown(RaftException):
-    """No leader is known or no majority answers; the command surely did not happen."""
+    """No leader is known or no majority is reachable. The command did not run."""
 
     code = "CLUSTERDOWN"
 
 
 class NoQuorum(ClusterDown):
-    """SENTINEL CKQUORUM, while no majority answers."""
+    """SENTINEL CKQUORUM while no majority is reachable."""
 
     code = "NOQUORUM"
 
 
-SURELY_NOT: Final = (ClusterDown, Loading, TryAgain)  # what fails so has not happened
+SURELY_NOT: Final = (ClusterDown, Loading, TryAgain)  # these guarantee that the command did not run
 
 
 class Uncertain(RaftException):
-    """The command may or may not have happened, now or later; read before you repeat it."""
+    """The command may have run, or may still run. Check with a read before you retry."""
 
     code = "UNCERTAIN"
 
 
 class NoAnswer(Uncertain, TimeoutError):
-    """Nothing came within the time that the caller gave; the answer may still come."""
+    """The caller's timeout expired. The answer may still arrive."""
 
 
 class TooLate(RaftException):
-    """A write came behind the time that its client gave it: it did not happen, and will not."""
+    """A write arrived after its client's deadline. It did not run and never will."""
 
     code = "TOOLATE"
 
 
 class Forgotten(Uncertain):
-    """A write came again when its answer was not known any more; it may have happened before."""
+    """A write was retried after its answer had been discarded. It may have run earlier."""
 
     code = "FORGOTTEN"
 
@@ -214,7 +214,7 @@ class MembershipError(RaftException):
 
 
 class ConfigError(RaftException):
-    """Flags or settings cannot be used; the command line exits with status 2."""
+    """A flag or setting is invalid. The command line exits with status 2."""
 
 
 class StartError(RaftException):
@@ -222,15 +222,15 @@ class StartError(RaftException):
 
 
 class RunsTwice(StartError):
-    """The node runs at another address, too; the message names both."""
+    """The same node is also running at another address. The message names both."""
 
     code = "TWICE"
 
 
 class StorageError(RaftException):
-    """A file of the node cannot be read or written; the message names it.
+    """The named file cannot be read or written.
 
-    `errno` is the operating system's number, or None where the system was not at fault.
+    `errno` is the operating system's error number, or None if the error has another cause.
     """
 
     def __init__(self, text: str = "", errno: int | None = None) -> None:
@@ -239,21 +239,22 @@ class StorageError(RaftException):
 
 
 class DamagedFile(StorageError):
-    """A file holds bytes that were acknowledged and are now wrong; the node must not go on."""
+    """Acknowledged data in a file are corrupt, so the node must stop."""
 
 
 class NewerFile(StorageError):
-    """A newer version of this program wrote the file; nothing is wrong with it."""
+    """The file is intact, but was written by a newer release."""
 
 
 class LostEntries(RaftException):
-    """A majority has lost entries that this node knows to be committed, as weaker sync modes allow
-    and older files cause; it must not go on with them.
+    """A majority has lost entries that this node knows to be committed, so it must stop.
+
+    This can happen with the weaker sync modes, or when old copies of files are restored.
     """
 
 
 class LostVote(RaftException):
-    """Two nodes lead one term: a node has forgotten its vote, or runs twice."""
+    """One term has two leaders: a node has forgotten its vote or is running twice."""
 
 
 class SnapshotError(StorageError):
@@ -261,19 +262,19 @@ class SnapshotError(StorageError):
 
 
 class InvariantError(RaftException):
-    """This program broke one of its own rules; the process stops with the state in the text."""
+    """A bug in this package. The process stops, and the message shows the relevant state."""
 
 
 def broken(rule: str, *facts: object) -> InvariantError:
-    """What to raise where `rule` does not hold; `check` is the same with the condition."""
+    """Build the error for a violated `rule`. See also `check`."""
     shown = ", ".join(repr(fact) for fact in facts)
     return InvariantError(f"invariant broken: {rule} ({shown})")
 
 
 def check(condition: object, rule: str, *facts: object) -> None:
-    """Hold `rule` at a border, on in production too (`assert` is not).
+    """Raise InvariantError with `rule` and `facts` unless `condition` holds.
 
-    Raises InvariantError with the rule and the facts when `condition` is false.
+    Unlike `assert`, this cannot be switched off.
     """
     if not condition:
         raise broken(rule, *facts)

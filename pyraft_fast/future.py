@@ -1,7 +1,7 @@
-"""`Future` is the one handle for "an answer will come".
+"""`Future`, the handle for an answer that arrives later.
 
-The serving thread sets it; any other thread waits, polls, registers a callback or awaits it. "No
-answer yet" and "the answer is nil" are different states here.
+The serving thread sets the answer. Other threads can block, poll, register a callback or await it.
+"No answer yet" and "the answer is nil" are distinct states.
 """
 
 from __future__ import annotations
@@ -19,12 +19,11 @@ logger = logging.getLogger("pyraft_fast")
 
 
 class Future:
-    """An answer that another thread gives, once.
+    """An answer that another thread sets once.
 
-    `cmd` holds the words that were sent and `worker_offset` their handler table (pyraft's
-    names). An answer that is an exception is raised by `get()` and `await`, and is what `value`
-    shows, where it is false; `value` is None as long as there is no answer, which `done()` tells
-    from a nil answer.
+    As in pyraft, `cmd` holds the command's words and `worker_offset` selects its handler table. If
+    the answer is an exception, `get()` and `await` raise it, and `value` holds it as a falsy
+    object. `value` is None until the answer arrives; use `done()` to tell that from a nil answer.
     """
 
     __slots__ = (
@@ -36,7 +35,7 @@ class Future:
         self.cmd = cmd
         self.worker_offset = worker_offset
         self.value: Any = None
-        self.giver = 0  # the thread that will give the answer, where known: it must not wait
+        self.giver = 0  # id of the thread that will answer, if known; it must not wait
         self._done = False
         self._lock = threading.Lock()
         self._waiters: list[threading.Lock] = []
@@ -45,11 +44,11 @@ class Future:
         self._is_abandoned = False
 
     def done(self) -> bool:
-        """Whether the answer is there."""
+        """Whether the answer has arrived."""
         return self._done
 
     def set(self, value: Any) -> bool:
-        """Give the answer and wake who waits; False when there was one already (it stays)."""
+        """Set the answer and wake all waiters. If it is already set, keep it and return False."""
         if isinstance(value, RaftException):
             value = own(value, is_value=True)
         with self._lock:
@@ -66,11 +65,11 @@ class Future:
         return True
 
     def get(self, timeout: float | None = None) -> Any:
-        """Wait for the answer, at most `timeout` seconds (None: for ever).
+        """Wait up to `timeout` seconds for the answer, or forever if that is None.
 
-        Raises NoAnswer, a TimeoutError, when there is none by then (it may still come), and the
-        answer itself when it is an exception. Raises RaftException in the one thread that must
-        not wait, since it is the one that gives the answer (a handler of this node).
+        Raises NoAnswer, a TimeoutError, if the time runs out; the answer may still arrive. Raises
+        the answer if it is an exception. Raises RaftException rather than deadlock if called in the
+        thread that has to answer, as a handler of the same node would.
         """
         if not self._done:
             if self.giver and self.giver == threading.get_ident():
@@ -103,9 +102,9 @@ class Future:
         raise NoAnswer(f"no answer within {timeout} s: {shown}".rstrip(": "))
 
     def add_done_callback(self, callback: Callable[[Future], object]) -> None:
-        """Call `callback(self)` when the answer is there, at once if it already is.
+        """Call `callback(self)` when the answer arrives, or at once if it already has.
 
-        It runs in the thread that gives the answer and must not block; what it raises is logged.
+        The callback runs in the answering thread and must not block. Its exceptions are logged.
         """
         with self._lock:
             if not self._done:
@@ -114,7 +113,7 @@ class Future:
         self._call(callback)
 
     def follow(self, source: Future, change: Callable[[Any], Any]) -> None:
-        """Take the answer of another future when that comes, changed like this."""
+        """Complete this future with `change(source.value)` when `source` is done."""
         with self._lock:
             self._source, is_abandoned = source, self._is_abandoned
         source.add_done_callback(lambda done: self.set(change(done.value)))
@@ -122,9 +121,9 @@ class Future:
             source.abandon()
 
     def abandon(self) -> None:
-        """Nobody waits for the answer any more: a command that waits for something gives that up.
+        """Declare that the answer is no longer wanted.
 
-        What runs already goes on.
+        A blocked command stops waiting. A command that is already running continues.
         """
         with self._lock:
             self._is_abandoned, source = True, self._source
@@ -161,13 +160,13 @@ class Future:
 
 
 def in_thread(function: Callable[[], Any], name: str) -> Future:
-    """Run a function in a thread of its own; the future has what it returns or raises."""
+    """Run `function` in a new thread, and return a future of its result or exception."""
     done = Future((name,))
 
     def run() -> None:
         try:
             done.set(function())
-        except BaseException as error:  # whatever it is, it is for who waits
+        except BaseException as error:  # the waiter handles it
             done.set(error)
 
     threading.Thread(target=run, name=name, daemon=True).start()

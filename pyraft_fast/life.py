@@ -1,7 +1,6 @@
-"""How a node starts and ends, and what it says of itself meanwhile.
+"""The life cycle of a node: starting, stopping, exit status and logging.
 
-`start` and `shutdown` are for whoever makes a node. What a program meets that has a node inside it
-is in `embedding`.
+`embedding` builds the context managers on top of `start` and `shutdown`.
 """
 
 from __future__ import annotations
@@ -29,32 +28,33 @@ from pyraft_fast.worker.worker import Worker
 if TYPE_CHECKING:
     from pyraft_fast.web.server import Web
 
-JOIN_SECONDS: Final = 2.0  # for the threads of a worker that was told to end
+JOIN_SECONDS: Final = 2.0  # how long to wait for a stopping worker's threads
 HTTP_BACKLOG: Final = 64
-READY_AGAIN_SECONDS: Final = 0.05  # between two looks at whether a node can answer
-READY_SAID_SECONDS: Final = (5.0, 30.0)  # until it says that it cannot, and until it says so again
+READY_AGAIN_SECONDS: Final = 0.05  # interval between readiness checks
+# Delay before the first "not ready" warning, and later ones.
+READY_SAID_SECONDS: Final = (5.0, 30.0)
 
 
 class Life(DataView):
-    """The part of a node that begins and ends."""
+    """The methods of a node that start and stop it."""
 
     nid: str
     worker_map: dict[int, Worker]
     engine: Engine
     settings: Settings
-    _feed: Feed  # of what becomes of machines
-    _keeper: Keeper  # of the leader's tasks
+    _feed: Feed  # publishes changes to machines
+    _keeper: Keeper  # runs the leader tasks
 
     def __init__(self) -> None:
         super().__init__()
         self.logger = logging.getLogger("pyraft_fast")
         self._exit = Exit()
         self.shutdown_event = threading.Event()
-        self._life = threading.RLock()  # a signal may come while the thread it stops holds it
+        self._life = threading.RLock()  # a signal handler may interrupt the thread that holds it
         self._stopped = threading.Event()
         self._stopped.set()
         self._ending: threading.Thread | None = None
-        self._with_program: Ending | None = None  # while it runs
+        self._with_program: Ending | None = None  # stops the node when the program exits
         self._web: Web | None = None
         self._review = HandlerReview(self.log_warn)
 
@@ -65,7 +65,7 @@ class Life(DataView):
 
     @property
     def term(self) -> int:
-        """The current term, as the consensus process last said."""
+        """The current term, as last reported by the consensus process."""
         return self.engine.term
 
     @property
@@ -75,10 +75,10 @@ class Life(DataView):
 
     @property
     def exit_status(self) -> int:
-        """0, or a status for the program to end with: the node had to stop (`exit_reason`).
+        """0, or a nonzero status if the node had to stop (see `exit_reason`).
 
-        The process ends with it by itself, unless the program looks here once the node has failed:
-        then it decides.
+        The process exits with this status automatically. A program that reads it after a failure
+        takes over that decision.
         """
         self._exit.see()
         return self._exit.status
@@ -90,19 +90,19 @@ class Life(DataView):
 
     @property
     def exit_reason(self) -> str:
-        """Why the node had to stop; "" when it did not."""
+        """Why the node had to stop, or "" if it has not failed."""
         return self._exit.reason
 
-    # Life
+    # Starting and stopping
 
     def start(self) -> None:
-        """Start serving; returns when clients can connect. Does nothing when it already runs.
+        """Start serving, and return when clients can connect. Does nothing if already running.
 
-        The node runs until it is told to stop, or the program ends: then it stops in order.
+        The node runs until it is told to stop or the program exits, and then shuts down cleanly.
         Raises StartError (port in use, folder locked, unusable files) and ConfigError.
         """
         if self.shutdown_flag:
-            self._stopped.wait()  # it still stops
+            self._stopped.wait()  # the previous shutdown is still in progress
         if self.engine.running:
             return
         for offset, worker in self.worker_map.items():
@@ -116,9 +116,9 @@ class Life(DataView):
             self.engine.start()
         except BaseException:
             self._stop_web()
-            self._stopped.set()  # join() would wait for an end that never comes
+            self._stopped.set()  # or join() would wait forever
             raise
-        if self.shutdown_flag:  # so early that there was nothing to stop yet
+        if self.shutdown_flag:  # shutdown() came before there was anything to stop
             self.engine.stop()
             self._stop_web()
             return
@@ -134,10 +134,10 @@ class Life(DataView):
         self._with_program.start()
 
     def _start_web(self) -> None:
-        """Serve `--http`, before the node itself: probes are to hear that it starts."""
+        """Serve `--http`. This comes first, so that probes can see that the node is starting."""
         if self.settings.http is None:
             return
-        from pyraft_fast.web.server import Web  # what it needs takes a moment to import
+        from pyraft_fast.web.server import Web  # slow to import
 
         host, port = parse_address(self.settings.http)
         listener = startup.listen(host, port, HTTP_BACKLOG, "for --http", "--http")
@@ -153,10 +153,10 @@ class Life(DataView):
             self._web = None
 
     def wait_ready(self, seconds: float | None = None) -> None:
-        """Wait until the node can answer: there is a leader, and all that was acknowledged is here.
+        """Wait until there is a leader and this node has applied every acknowledged write.
 
-        A node that misses others waits for them, and says so in the log. Raises StartError when it
-        stops before that, and TimeoutError after so many seconds.
+        While it waits for other nodes, the node logs warnings. Raises StartError if it stops first,
+        and TimeoutError after `seconds`.
         """
         began = time.monotonic()
         first, again = READY_SAID_SECONDS
@@ -178,7 +178,7 @@ class Life(DataView):
         raise StartError(f"node {self.nid} has stopped before it was ready: {why}")
 
     def shutdown(self) -> None:
-        """Begin to stop: leadership is handed over, clients are closed. `join()` waits for it."""
+        """Begin to stop: hand over leadership and disconnect clients. Use `join()` to wait."""
         with self._life:
             if self.shutdown_flag:
                 return
@@ -206,23 +206,23 @@ class Life(DataView):
                 self._with_program.join()
 
     def join(self, timeout: float | None = None) -> bool:
-        """Wait until the node has stopped; False when it has not within `timeout` seconds.
+        """Wait until the node has stopped. Returns False if `timeout` seconds pass first.
 
-        In the main thread, Ctrl-C, SIGTERM and SIGHUP stop the node meanwhile, unless the program
-        handles them itself.
+        While the main thread waits here, Ctrl-C, SIGTERM and SIGHUP stop the node, unless the
+        program handles them itself.
         """
         if not wait_for_end(self._stopped, self.shutdown, timeout):
             return False
         ending = self._ending
         if ending is not None and ending is not threading.current_thread():
-            ending.join()  # it has nothing more to do, and none of our threads is left then
+            ending.join()  # returns at once, and leaves none of our threads behind
         return True
 
     def run(self) -> int:
-        """Start, wait until the node has stopped, and return its `exit_status`: a whole program.
+        """Start the node, wait until it has stopped, and return its `exit_status`.
 
-        In the main thread Ctrl-C, SIGTERM and SIGHUP stop it, also while it starts. Raises as
-        `start()`.
+        In the main thread, Ctrl-C, SIGTERM and SIGHUP stop it, even during startup. Raises the same
+        errors as `start()`.
         """
         asked = threading.Event()
 
@@ -236,9 +236,9 @@ class Life(DataView):
             except StartError as error:
                 if not asked.is_set():
                     if threading.current_thread() is not threading.main_thread():
-                        self._exit.fail(1, str(error))  # what a thread raises is no exit status
+                        self._exit.fail(1, str(error))  # a thread's exception sets no exit status
                     raise
-            if asked.is_set():  # so early that start() could not see it
+            if asked.is_set():  # the signal came too early for start() to see it
                 self.shutdown()
             self.join()
         return self._exit.status
@@ -253,7 +253,7 @@ class Life(DataView):
         self.shutdown()
 
     def shutdown_from_log(self, time_ms: int) -> None:
-        """Stop with all nodes, as the log asks, unless the entry is from before this start."""
+        """Obey a cluster-wide shutdown in the log, unless the entry predates this start."""
         if time_ms >= self.engine.started_ms:
             self.engine.stop_with_all()
             self.shutdown()
@@ -261,19 +261,19 @@ class Life(DataView):
     # Log lines, with pyraft's prefix
 
     def log_debug(self, msg: str) -> None:
-        """One line at level debug."""
+        """Log a line at level DEBUG."""
         self._say(logging.DEBUG, msg)
 
     def log_info(self, msg: str) -> None:
-        """One line at level info."""
+        """Log a line at level INFO."""
         self._say(logging.INFO, msg)
 
     def log_warn(self, msg: str) -> None:
-        """One line at level warning."""
+        """Log a line at level WARNING."""
         self._say(logging.WARNING, msg)
 
     def log_error(self, msg: str) -> None:
-        """One line at level error."""
+        """Log a line at level ERROR."""
         self._say(logging.ERROR, msg)
 
     def _say(self, level: int, msg: str) -> None:

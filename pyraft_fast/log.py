@@ -1,8 +1,8 @@
 """pyraft's log classes, as read-only views of a node's log files.
 
-Consensus alone writes the log. These read it from the files, for GETLOG, RAFT LOG and people's
-scripts, also while the node runs: an entry that is being written is simply not there yet. An
-entry shown here may be uncommitted; a running node shows only what it has applied.
+Only the consensus process writes the log. These classes read the files for GETLOG, RAFT LOG and
+user scripts. That is safe while the node runs, because a partly written entry is skipped. The files
+may contain uncommitted entries; a running node's commands show only applied ones.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ class LogItem:
     cmd: list[Any]
 
     def to_list(self) -> list[Any]:
-        """pyraft's form of an item."""
+        """The item as a list, as in pyraft."""
         return list(astuple(self))
 
     def to_dict(self) -> dict[str, Any]:
-        """By name, ready for JSON."""
+        """The item as a dict, ready for JSON."""
         return asdict(self)
 
 
@@ -50,18 +50,18 @@ class LogFile:
         self.fn = segment.path
 
     def start_index(self) -> int:
-        """Index of the first entry the segment was made for."""
+        """The index at which the segment starts."""
         return self.segment.head.first_index
 
     def items(self) -> Iterator[LogItem]:
-        """Every command in the segment, in the order written (a conflict may show an index twice).
+        """Yield the segment's commands in the order they were written.
 
-        Raises StorageError when the file cannot be read.
+        After a conflict, an index may appear twice. Raises StorageError if the file cannot be read.
         """
         data = read_segment(OS_DISK, self.segment)
         offset = self.segment.begin
         while (group := parse_group(data, self.segment.head, offset)) is not None:
-            if isinstance(group, Broken):  # the part being written, or damage: dump tells which
+            if isinstance(group, Broken):  # partly written or damaged; `dump` tells which
                 return
             for at, head in group.records:
                 if head.kind != KIND_COMMANDS:
@@ -80,7 +80,7 @@ class LogFileStorage:
 
     @property
     def file_list(self) -> list[LogFile]:
-        """The segments that are there now."""
+        """The segments that currently exist."""
         return [LogFile(segment) for segment in find_segments(OS_DISK, self.folder, self.nid)]
 
     def exists(self) -> bool:
@@ -101,7 +101,7 @@ class LogFileStorage:
                 if item.index < start or 0 <= end <= item.index:
                     continue
                 while found and found[-1].index >= item.index and found[-1].term < item.term:
-                    found.pop()  # a later leader's entry took its place
+                    found.pop()  # overwritten by a later leader
                 if len(found) >= LOG_ITEMS_MAX:
                     return found
                 found.append(item)
@@ -114,7 +114,7 @@ class LogFileStorage:
 
 
 class RaftLog(LogFileStorage):
-    """A node's log by pyraft's name. Raises StorageError where files cannot be read."""
+    """A node's log, under pyraft's name. Raises StorageError if files cannot be read."""
 
     def size(self) -> int:
         """How many commands the log holds."""

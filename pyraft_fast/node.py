@@ -1,9 +1,9 @@
-"""RaftNode, as users see it: identity, data, handlers, callbacks, requests.
+"""`RaftNode`, the public interface: identity, data, handlers, callbacks and requests.
 
-The node owns what user code may touch (`data`, `worker`, callbacks) and hands the work to its
-engine: the thread that serves clients and applies the log, and behind it the consensus process.
-It knows no sockets and no Raft. Everything here may be called from any thread, except that a
-handler must not wait for a write of its own node (`request` says so instead of hanging).
+The node owns everything that user code may touch (`data`, `worker`, callbacks). It leaves sockets
+and Raft to its engine: the thread that serves clients and applies the log, backed by the consensus
+process. Any thread may call these methods. However, a handler must not wait for a write on its own
+node; `request` reports that as an error instead of hanging.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from pyraft_fast.worker.data.codes import DATABASE, KEYLESS
 from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.worker import MergedWorker, Worker
 
-REQUEST_SECONDS = 10.0  # pyraft's reply wait; the engine answers well before
+REQUEST_SECONDS = 10.0  # pyraft's timeout; the engine answers much sooner
 
 
 M = TypeVar("M", bound=Machine)
@@ -49,7 +49,7 @@ P = ParamSpec("P")
 def _arguments_of(
     source: Callable[P, object],
 ) -> Callable[[Callable[..., None]], Callable[Concatenate[Any, P], None]]:
-    """Let a constructor show the arguments of `source`: to people, editors and type checkers."""
+    """Give a constructor the signature of `source`, for help(), editors and type checkers."""
 
     def give(function: Callable[..., None]) -> Callable[Concatenate[Any, P], None]:
         return update_wrapper(function, source.__init__, assigned=(), updated=())
@@ -60,10 +60,10 @@ def _arguments_of(
 class RaftNode(Embedded):
     """One member of a replicated state machine.
 
-    `nid` names the node (1 to 128 printable bytes), `addr` is the "ip:port" others reach it at
-    (port + 1 is used between nodes), `ensemble` maps other members' ids to their "ip:port",
-    `worker` replaces the default handler tables. `Settings` says what the others are for.
-    Raises ConfigError for values that cannot be used.
+    `nid` names the node (1 to 128 printable bytes). `addr` is the "ip:port" at which others reach
+    it; nodes talk to each other on port + 1. `ensemble` maps the other members' ids to their
+    addresses, and `worker` replaces the default handler tables. See `Settings` for the remaining
+    arguments. Raises ConfigError for invalid values.
     """
 
     @_arguments_of(Settings)
@@ -91,7 +91,7 @@ class RaftNode(Embedded):
             self.machines.add(Lease)
             self.engine.on_event = self._keeper.look
 
-    # What user code reads
+    # State
 
     @property
     def index(self) -> int:
@@ -115,11 +115,11 @@ class RaftNode(Embedded):
 
     @property
     def random(self) -> random.Random:
-        """Dice for handlers: the same on every node for the command that runs."""
+        """A random generator for handlers. For a given command it is the same on every node."""
         return self.engine.random
 
     def get_peers(self) -> dict[str, Peer]:
-        """The other members by id, as of the last second."""
+        """The other members by id. The information may be up to a second old."""
         facts = self.engine.facts()
         found: dict[str, Peer] = {}
         for member in facts.get("members", []):
@@ -136,9 +136,9 @@ class RaftNode(Embedded):
         return found
 
     def get_pending_time(self) -> float | None:
-        """On the leader: seconds since the slowest member was last heard of; None elsewhere.
+        """Seconds since the leader last heard from its slowest member, or None on other nodes.
 
-        A member that was never heard of yet does not count.
+        Members that have never answered are ignored.
         """
         if self.state != "l":
             return None
@@ -168,7 +168,7 @@ class RaftNode(Embedded):
 
     @property
     def sync(self) -> Waiting:
-        """The same for threads that wait: `node.sync[Orders].add("a", "pen", 3)`."""
+        """Blocking calls to machines: `node.sync[Orders].add("a", "pen", 3)`."""
         return Waiting(self.machines.find, self.machines.pinning(self.engine.submit))
 
     def changes(
@@ -189,32 +189,33 @@ class RaftNode(Embedded):
     ) -> Condition[T]:
         """Wait until a condition is true: `await node.until(Jobs, lambda jobs: jobs.done)`.
 
-        Returns what it says. It runs like a `@read`, whenever the machine has changed. Raises
-        TimeoutError after so many seconds.
+        The condition runs like a `@read` whenever the machine changes. Returns its value, or raises
+        TimeoutError after `seconds`.
         """
         return until(self.engine.read, self.machines, machine, condition, seconds)
 
     # Requests
 
     def propose(self, cmd: Any, worker_offset: int = 0, async_run: bool = False) -> Any:
-        """Run a command: through the log or as a read, as its flags say.
+        """Run a command through the log or as a read, depending on its flags.
 
-        Returns its value, or with `async_run` a Future. Raises what the command failed with.
+        Returns its value or raises its error. With `async_run`, returns a Future instead.
         """
         future = self.engine.submit(cmd, worker_offset)
         return future if async_run else future.get(REQUEST_SECONDS)
 
     def request(self, *cmd: Any, strict: bool = False) -> Any:
-        """Run a command and wait for its value; an error is raised if `strict`, else returned.
+        """Run a command and wait for its value.
 
-        An error that is returned is false.
+        An error is returned as a falsy value, or raised if `strict` is set.
         """
         try:
             return self.propose(cmd)
         except RaftException as error:
             if strict:
                 raise
-            # To a handler it is true where others may be of release 02851c3: it must do as there.
+            # In release 02851c3 (level 1), returned errors were truthy. Handlers must see the same
+            # while such nodes may be members.
             return own(error, is_value=not self.engine.in_loop() or self.store.level > 1)
 
     def request_async(self, *cmd: Any) -> Future:
@@ -226,11 +227,11 @@ class RaftNode(Embedded):
         return self.engine.change(op, nid, addr)
 
     def request_transfer(self, nid: str = "") -> Future:
-        """Hand leadership to `nid`, or to whoever is most up to date."""
+        """Transfer leadership to `nid`, or by default to the most up-to-date voter."""
         return self.engine.transfer(nid)
 
     def request_status(self) -> Future:
-        """What consensus knows at this moment, as a dict; `info_facts` may be a second old."""
+        """Fetch the current consensus state as a dict. `info_facts` may be a second old."""
         return self.engine.status()
 
     def request_snapshot(self) -> Future:
@@ -242,19 +243,19 @@ class RaftNode(Embedded):
         return asked
 
     def request_backup(self) -> Future:
-        """Begin a backup of now for a client that fetches it; the value is its name."""
+        """Start a backup of the current data for a client to download. The value is its name."""
         return self.engine.begin_backup()
 
     def request_backup_piece(self, name: str, offset: int) -> Future:
-        """The length of that backup (-1 while it is being written), and what is at `offset`."""
+        """Fetch a backup's length (-1 while it is being written) and the bytes at `offset`."""
         return self.engine.read_backup(name, offset)
 
     def add_node(self, nid: str, addr: str) -> bool:
-        """Add a member that runs and waits to be let in; False when it is refused."""
+        """Add a running node that is waiting to join. Returns False if that is refused."""
         return self._changed("add", nid, addr)
 
     def del_node(self, nid: str) -> bool:
-        """Remove a member for good; False when that is refused."""
+        """Remove a member permanently. Returns False if that is refused."""
         return self._changed("remove", nid, "")
 
     def _changed(self, op: str, nid: str, addr: str) -> bool:
@@ -266,8 +267,10 @@ class RaftNode(Embedded):
         return True
 
     def regist_worker(self, offset: int, worker: Worker) -> None:
-        """Serve another handler table on port + `offset` (2 or more), or on the worker's own
-        address. Raises ConfigError for an offset that is taken."""
+        """Serve another handler table on port + `offset`, or on the worker's own address.
+
+        Raises ConfigError if the offset is taken or less than 2.
+        """
         if offset in self.worker_map or offset == 1 or offset < 0:
             raise ConfigError(f"worker offset {offset} is taken (1 is the port between nodes)")
         worker.worker_offset = offset
@@ -282,10 +285,10 @@ class RaftNode(Embedded):
     # Snapshots and the log
 
     def load(self, filename: str) -> bool:
-        """Found a new cluster from this snapshot (ours or pyraft's) at the next `start()`.
+        """Create a new cluster from this snapshot (ours or pyraft's) at the next `start()`.
 
-        False where the node has files already: it goes on with them. Raises StorageError for a
-        file that cannot be read.
+        Returns False if the node already has files, which it then keeps using. Raises StorageError
+        if the snapshot cannot be read.
         """
         if self.engine.running:
             raise StartError("load() comes before start()")
@@ -298,20 +301,20 @@ class RaftNode(Embedded):
         return bool(self.settings.load)
 
     def checkpoint(self, filename: str | None = None) -> str:
-        """Write a snapshot now; returns its path. With `filename` a copy lies there too."""
+        """Write a snapshot now and return its path. If `filename` is given, put a copy there."""
         return str(self.engine.checkpoint(filename).get())
 
     def get_snapshot(self) -> str:
-        """The whole data as one JSON text, for people."""
+        """All data as one JSON string, for inspection."""
         with self.data_lock:
             items = takewhile(lambda item: item[1] != DATABASE, self.store.dump_items())
             plain = {str(key): value for key, code, value, _ in items if code not in KEYLESS}
         return json.dumps(plain, default=repr)
 
     def read_log(self, start: int | None, end: int | None) -> Future:
-        """A future of applied entries `start` up to `end` (excluded) as plain dicts.
+        """Fetch the applied entries from `start` up to but excluding `end`, as plain dicts.
 
-        At most LOG_ITEMS_MAX of them; the files are read in a thread of their own.
+        A separate thread reads the files, and returns at most LOG_ITEMS_MAX items.
         """
         last = self.engine.applied_index
         until = last + 1 if end is None else min(end, last + 1)
@@ -320,7 +323,7 @@ class RaftNode(Embedded):
     # Settings and facts, for CONFIG and INFO
 
     def info_facts(self) -> dict[str, Any]:
-        """What INFO shows."""
+        """The facts that INFO shows."""
         return self.engine.facts()
 
     def reset_stats(self) -> None:
@@ -332,45 +335,45 @@ class RaftNode(Embedded):
         return show_settings(self.settings)
 
     def config_set(self, name: str, value: str) -> None:
-        """Change a setting while the node runs; raises CommandError for those that cannot be."""
+        """Change a setting at run time. Raises CommandError if it cannot be changed."""
         change_settings(self.settings, {name: value})
 
     # Callbacks: override them, or put functions into the handler table
 
     def on_start(self) -> None:
-        """The node serves."""
+        """Called when the node starts serving."""
         self._call_back("on_start")
 
     def on_ready(self) -> None:
-        """A leader is known; writes can be made."""
+        """Called when a leader is known, so that writes are possible."""
         self._call_back("on_ready")
 
     def on_leader(self) -> None:
-        """This node leads now; `state` is `l`."""
+        """Called when this node becomes the leader; `state` is `l`."""
         self._call_back("on_leader")
 
     def on_leader_lost(self) -> None:
-        """This node led until now."""
+        """Called when this node stops being the leader."""
         self._call_back("on_leader_lost")
 
     def on_follower(self) -> None:
-        """This node follows now; `state` is `f`."""
+        """Called when this node becomes a follower; `state` is `f`."""
         self._call_back("on_follower")
 
     def on_candidate(self) -> None:
-        """No leader is known to this node; `state` is `c`."""
+        """Called when this node knows of no leader; `state` is `c`."""
         self._call_back("on_candidate")
 
     def on_membership(self) -> None:
-        """Members came or went."""
+        """Called when members have joined or left."""
         self._call_back("on_membership")
 
     def on_snapshot(self) -> None:
-        """A snapshot was written here."""
+        """Called when this node has written a snapshot."""
         self._call_back("on_snapshot")
 
     def on_shutdown(self) -> None:
-        """The node has stopped."""
+        """Called when the node has stopped."""
         self._call_back("on_shutdown")
 
     def _call_back(self, name: str) -> None:

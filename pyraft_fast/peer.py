@@ -1,4 +1,4 @@
-"""Another member as user code sees it, under the attribute names that pyraft's peers have."""
+"""Another member as user code sees it, with pyraft's attribute names."""
 
 from __future__ import annotations
 

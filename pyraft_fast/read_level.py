@@ -1,9 +1,9 @@
-"""How current a read must be, as users write it: on the command line and in CLIENT CONSISTENCY.
+"""Read consistency levels, as written on the command line and in CLIENT CONSISTENCY.
 
-linearizable   never older than what was acknowledged before the read began (thesis 6.4)
-lease          the same as long as clocks drift less than stated, without a round (thesis 6.4.1)
-max-age:MS     never older than what was acknowledged MS milliseconds before the read began
-local          what the node has, however old
+linearizable   sees every write acknowledged before the read began (thesis 6.4)
+lease          the same without a round trip, if clock drift is within bounds (thesis 6.4.1)
+max-age:MS     sees every write acknowledged at least MS milliseconds before the read began
+local          sees whatever the node has, however stale
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ class ReadLevel(NamedTuple):
 
 
 def parse_level(text: str) -> ReadLevel:
-    """Read `linearizable`, `lease`, `local` or `max-age:MS`, in any case.
+    """Parse `linearizable`, `lease`, `local` or `max-age:MS`, ignoring case.
 
-    Raises ConfigError for anything else and for an age out of bounds.
+    Raises ConfigError for anything else, and for an age that is out of range.
     """
     name, colon, age = text.lower().partition(":")
     if name == MAX_AGE:
-        # Few digits first: the text may come from a client, and long numbers are slow to read.
+        # Check the length first: a client may send a huge number, which is slow to parse.
         if not (age.isascii() and age.isdigit() and len(age) <= len(str(READ_AGE_MS_MAX))):
             age = "0"
         if not 1 <= int(age) <= READ_AGE_MS_MAX:

@@ -1,7 +1,7 @@
-"""`pyraft-fast recover`: what it asks, what it says, and nothing it does without a yes.
+"""The command line of `pyraft-fast recover`.
 
-The work is `consensus.rescue`'s. Here a person is told what the files hold and what may be lost,
-and has to agree: by `--yes`, or by typing the node's id at a terminal.
+It reports what the files hold and what may be lost, and asks for confirmation: either `--yes` or
+the node's id typed at a terminal. `consensus.rescue` does the actual work.
 """
 
 from __future__ import annotations
@@ -42,9 +42,10 @@ STOP_IT: Final = "stop it first"
 
 
 def run(argv: Sequence[str], out: TextIO, terminal: TextIO | None = None) -> int:
-    """Carry out the command; returns the exit status. `terminal` answers prompts, if it is one.
+    """Run the command and return its exit status. Prompts read from `terminal` if it is a TTY.
 
-    Raises StartError and StorageError when it cannot or must not be done, ConfigError for flags.
+    Raises StartError or StorageError if recovery is impossible or refused, and ConfigError for
+    invalid flags.
     """
     args = _parser().parse_args(argv)
     addr = str(parse_address(args.addr)) if args.addr else ""
@@ -113,7 +114,7 @@ def _which_node(folder: str, nid: str | None) -> str:
 
 
 def _confirm(nid: str, yes: bool, out: TextIO, terminal: TextIO | None) -> None:
-    """Return if somebody wants it. Raises StartError."""
+    """Raise StartError unless the user confirms."""
     if yes:
         return
     if terminal is None or not terminal.isatty():
@@ -125,7 +126,7 @@ def _confirm(nid: str, yes: bool, out: TextIO, terminal: TextIO | None) -> None:
 
 
 def report(survivor: Survivor, addr: str) -> str:
-    """What is there, and what may be lost, for people."""
+    """Describe what the files hold and what may be lost."""
     identity, me = survivor.identity, survivor.me
     role = "no member of its cluster in its own files" if me is None else me.role
     stamp = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(survivor.last_time_ms / 1000))

@@ -1,9 +1,9 @@
-"""The listener of a worker registered besides the node's own: plain threads, bounded.
+"""A threaded listener for each additional worker that is registered on a node.
 
-One thread accepts, each connection has one more. Closing wakes all of them by shutting their
-sockets down, so ending does not wait for a poll. Commands go through `node.propose` with the
-worker's offset, which knows about the log, the read gate and time-outs. Who connects must give a
-password first where the node's own port asks for one, whatever protocol the worker speaks.
+One thread accepts a limited number of connections, and each connection gets its own thread. Closing
+shuts the sockets down, which wakes all threads at once. Commands go through `node.propose`, which
+takes care of the log, read consistency and timeouts. If the node's own port requires a password, so
+does this one, whatever protocol the worker speaks.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _CONTROL: Final = ("bypass", "quit", "quit_after_send")
 
 
 class Listener:
-    """Accepts for one worker until closed."""
+    """Accepts connections for one worker until it is closed."""
 
     def __init__(self, worker: Any, node: Any) -> None:
         self._worker = worker
@@ -56,7 +56,7 @@ class Listener:
         )
 
     def start(self) -> None:
-        """Begin to accept."""
+        """Start accepting connections."""
         self._thread.start()
 
     def accept_loop(self) -> None:
@@ -106,10 +106,10 @@ class Listener:
             try:
                 sock.shutdown(socket.SHUT_RDWR)
             except OSError:
-                continue  # it was not connected, or it is gone
+                continue  # not connected, or already closed
 
     def join(self, timeout: float | None = None) -> None:
-        """Wait for the threads, at most `timeout` seconds together."""
+        """Wait for all threads, at most `timeout` seconds in total."""
         until = None if timeout is None else time.monotonic() + timeout
         with self._lock:
             threads = [self._thread, *self._open.values()]
@@ -120,7 +120,7 @@ class Listener:
 
 
 class Guest(Caller):
-    """Who speaks on one connection, and how."""
+    """The user and protocol state of one connection."""
 
     def __init__(self, pio: Any, users: Users) -> None:
         super().__init__()
@@ -131,9 +131,9 @@ class Guest(Caller):
         self.is_authenticated = users.lets_in
 
     def denial(self, command: Signature, words: Any) -> RaftException | None:
-        """NoPerm for a user who may not do everything any more, or is gone.
+        """Return NoPerm unless the user still exists and is allowed everything.
 
-        What commands do that come through a worker's own port, rules cannot tell.
+        ACL rules cannot tell what the commands on a worker's own port do.
         """
         user = self._users.known.get(self._name)
         if user is None or not user.allows_all:
@@ -144,7 +144,7 @@ class Guest(Caller):
         return None
 
     def greet(self, words: Any) -> Any:
-        """The reply to a command that no handler gets: AUTH, HELLO, or one that is refused."""
+        """Answer a command that reaches no handler: AUTH, HELLO, or one that is refused."""
         try:
             return self._greet([str(word) for word in words])
         except RaftException as error:

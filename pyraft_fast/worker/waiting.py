@@ -1,14 +1,14 @@
-"""Handlers that may wait: what they answer when there is nothing for their caller yet.
+"""Blocking handlers, which return `Wait` when they have nothing for their caller yet.
 
     @may_wait
-    def wait_for(node, words):                         # WAIT_FOR job: until it is done
+    def wait_for(node, words):  # WAIT_FOR job: block until the job is done
         if node.data.get(words[1]) != "done":
             return Wait([words[1]], seconds=30)
         return "done"
 
-The caller's connection is parked on its node. When one of the keys was touched, the command runs
-again. Who waits costs no log entry and no polling. Inside a transaction, or called by another
-handler, nobody waits: there the answer is `otherwise`.
+The node parks the caller's connection, and runs the command again when one of the keys is touched.
+Waiting clients cost no log entries and no polling. A command never blocks inside a transaction or
+when another handler calls it; it returns `otherwise` instead.
 """
 
 from __future__ import annotations
@@ -29,20 +29,21 @@ SECONDS_MAX: Final = 2**63 / 1000
 
 
 class Unblocked(RaftException):
-    """Ends a wait from outside: CLIENT UNBLOCK id ERROR, or the stream is gone."""
+    """A wait was ended by CLIENT UNBLOCK id ERROR, or because its stream was deleted."""
 
     code = "UNBLOCKED"
 
 
 class Wait:
-    """Run the command again when one of `keys` was touched, for `seconds` (None: for ever).
+    """A handler's request to run again when one of `keys` is touched.
 
-    `otherwise` is the answer when the time is over. `takes`: the command takes something out of its
-    key, so one new element is for one caller; else all callers look again.
-
-    `room(key, value)` says how many callers may find something under a key that was touched, if
-    not as many as there are elements. Those with the same `share` take from the same ones. `words`
-    are what runs again, if not the command as it was.
+    - `seconds` is the timeout (None: forever), and `otherwise` the answer when it expires.
+    - `takes` means that the command consumes elements, so each new element wakes one caller.
+      Without it, every caller is woken.
+    - `room(key, value)` returns how many callers a touched key can satisfy, if that differs from
+      its number of elements.
+    - Callers with the same `share` compete for the same elements.
+    - `words` is the command to run again, if it differs from the original.
     """
 
     __slots__ = ("keys", "otherwise", "revise", "room", "seconds", "share", "takes", "words")
@@ -70,9 +71,9 @@ class Wait:
 
 
 class Look(Future):
-    """The answer to a read of this program that may answer `Wait`, and then runs again.
+    """The future of an in-process read that may return `Wait` and run again.
 
-    `leave` says that nobody waits for it any more.
+    Call `leave` when the answer is no longer wanted.
     """
 
     __slots__ = ("_end", "_is_left")
@@ -83,20 +84,20 @@ class Look(Future):
         self._is_left = False
 
     def parked(self, end: Callable[[], None]) -> None:
-        """It waits somewhere, and `end` ends that."""
+        """Record that the read is blocked, and that `end` cancels the wait."""
         self._end = end
         if self._is_left:
             end()
 
     def leave(self) -> None:
-        """Its caller is gone, or has the answer."""
+        """Stop waiting, because the caller has gone or has its answer."""
         self._is_left = True
         if self._end is not None and not self.done():
             self._end()
 
 
 def elements(key: Any, value: Any) -> int:
-    """How many callers may find something who take one element each."""
+    """How many callers `value` can satisfy if each consumes one element."""
     try:
         return 0 if value is None else len(value)
     except TypeError:
@@ -104,20 +105,20 @@ def elements(key: Any, value: Any) -> int:
 
 
 def anything(key: Any, value: Any) -> int:
-    """The same of callers who look at any change."""
+    """The `room` of callers that want to see every change."""
     return 1
 
 
 def may_wait(handler: HandlerT) -> HandlerT:
-    """Let the handler answer with `Wait`."""
+    """Allow the handler to return `Wait`."""
     mark(handler, may_wait=True)
     return handler
 
 
 def may_take(give_back: GiveBack) -> Callable[[HandlerT], HandlerT]:
-    """The same for a write that takes something out for its caller.
+    """Like `may_wait`, for a write that consumes something on behalf of its caller.
 
-    If that one is gone by then, `give_back(words, answer)` says which writes put it where it was.
+    If the caller has gone by then, `give_back(words, answer)` returns the writes that put it back.
     """
 
     def say(handler: HandlerT) -> HandlerT:
@@ -128,17 +129,17 @@ def may_take(give_back: GiveBack) -> Callable[[HandlerT], HandlerT]:
 
 
 def waits(function: Callable[..., Any]) -> bool:
-    """Whether this very function may answer with `Wait`."""
+    """Whether this function itself is marked as one that may return `Wait`."""
     return marks_of(function).may_wait
 
 
 def give_back_of(function: Callable[..., Any]) -> GiveBack | None:
-    """What was said by `may_take`."""
+    """The function that was passed to `may_take`, if any."""
     return marks_of(function).give_back
 
 
 def timeout_of(word: Any) -> float | None:
-    """Seconds that a command of Redis waits at most; None for ever. Raises CommandError."""
+    """Parse a blocking command's timeout in seconds; None means forever. Raises CommandError."""
     seconds = number(word, "timeout is not a float or out of range")
     if seconds < 0:
         raise CommandError("timeout is negative")
@@ -148,5 +149,5 @@ def timeout_of(word: Any) -> float | None:
 
 
 def taking(keys: Iterable[Any], seconds: float | None) -> Wait:
-    """What Redis' own blocking commands answer when there is nothing to take."""
+    """The `Wait` that Redis' blocking commands return when all their keys are empty."""
     return Wait(keys, seconds, NIL_ARRAY, takes=True)

@@ -1,4 +1,4 @@
-"""CONFIG: shows and changes a node's settings, and the parameters of Redis beside them."""
+"""CONFIG: show and change a node's settings, along with Redis' own parameters."""
 
 from __future__ import annotations
 
@@ -101,14 +101,14 @@ def _set(node: Any, words: Words) -> Any:
 
 
 def show_settings(settings: Settings) -> dict[str, str]:
-    """All names that CONFIG knows, and their values as texts."""
+    """Every parameter that CONFIG knows, with its value as a string."""
     theirs = {name: parameter.value for name, parameter in PARAMETERS.items()} | settings.hints
     older = {older: theirs[name] for older, name in ALIASES.items()}
     return {**theirs, **older, **settings.shown(), log_level.NAME: log_level.show()}
 
 
 def change_settings(settings: Settings, wanted: Mapping[str, str]) -> None:
-    """Give settings other values while the node runs: all, or none. Raises CommandError."""
+    """Change settings at run time, either all of them or none. Raises CommandError."""
     own, hints = _read_changes(settings, wanted)
     for name, value in own.items():
         setattr(settings, name, value)
@@ -150,7 +150,7 @@ def _read_changes(
 
 
 def _check_files(settings: Settings, own: Mapping[str, Any]) -> None:
-    """Refuse certificates that could not be used. Raises CommandError."""
+    """Raise CommandError if the new certificates are unusable."""
     for name in [name for name in own if name.startswith("tls_")]:
         wanted = copy(settings)
         for other, value in own.items():

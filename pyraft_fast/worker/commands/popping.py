@@ -1,7 +1,6 @@
-"""Commands that take elements from the first of several keys that has some, and those that wait
-until there is one: BLPOP, BLMOVE, BZPOPMIN, LMPOP and their relatives.
+"""Blocking and multi-key pops: BLPOP, BLMOVE, BZPOPMIN, LMPOP and their relatives.
 
-Of a command that waits only the attempt that finds something goes through the log; see `waiting`.
+A blocking command goes through the log only when it finds something to pop; see `worker.waiting`.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from pyraft_fast.worker.words import Handler, Words, integer, option, syntax_err
 
 COMMANDS: Final = Commands("list")
 
-Pop = Callable[[Any, int], list[Any]]  # so many elements of a value
+Pop = Callable[[Any, int], list[Any]]  # pop(value, count) returns the removed elements
 
 
 def _from_left(value: Any, count: int) -> list[Any]:
@@ -49,14 +48,14 @@ ZSETS: Final[tuple[type, ...]] = (SortedSet,)
 def _take(
     store: Store, keys: Words, kind: tuple[type, ...], pop: Pop, count: int
 ) -> tuple[Key, list[Any]] | None:
-    """The first key that has elements, and so many of them; None without any."""
+    """Pop up to `count` elements from the first nonempty key. Returns None if all are empty."""
     for key in keys:
         value = store.find_for_write(key)
         if value is None:
             continue
         if not isinstance(value, kind):
             raise WrongType
-        if type(value) is list:  # of a handler: its front is slow
+        if type(value) is list:  # stored by a handler, and slow to pop from the left
             value = RedisList(value)
             store.data.keep(key, value)
         if value:
@@ -100,7 +99,7 @@ _RULES: Final = {
 
 
 def _is_empty(kind: tuple[type, ...], keys_of: Callable[[Words], Words]) -> Handler:
-    """What a command answers without the log: that there is nothing."""
+    """Build an `idle` handler, which blocks without a log entry if none of the keys exists."""
 
     def answer(node: Any, words: Words) -> Any:
         keys = keys_of(words)
@@ -120,11 +119,11 @@ def _between(words: Words) -> Words:
     return words[1:-1]
 
 
-# Of lists
+# Lists
 
 
 def _push_back(words: Words, answer: Any) -> list[list[Any]]:
-    """For a client that is gone: the element goes where it was."""
+    """Put back an element whose client has gone."""
     push = "lpush" if option(words[0]) == "BLPOP" else "rpush"
     return [[push, answer[0], answer[1]]]
 
@@ -206,7 +205,7 @@ def do_brpoplpush(node: Any, words: Words) -> Any:
     return _waiting(LISTS, words[1:2], seconds) if moved is None else moved
 
 
-# Of sorted sets
+# Sorted sets
 
 
 def _add_back(words: Words, answer: Any) -> list[list[Any]]:
@@ -245,12 +244,14 @@ def do_bzpopmax(node: Any, words: Words) -> Any:
     return found if isinstance(found, Wait) else [found[0], *found[1][0]]
 
 
-# Of several keys, a number of elements
+# LMPOP, ZMPOP and their blocking forms
 
 
 def _counted(words: Words, at: int) -> tuple[Words, str, int]:
-    """`numkeys key ... WHERE [COUNT count]` from `at` on: keys, where, count. As Redis reads it, a
-    wrong word is an error before a wrong count behind it.
+    """Parse `numkeys key ...
+
+    WHERE [COUNT count]` at `at` into (keys, where, count). As in Redis, a bad keyword is reported
+    before a bad count that follows it.
     """
     count_keys = integer(words[at], "numkeys should be greater than 0")
     if count_keys <= 0:
@@ -271,7 +272,7 @@ def _counted(words: Words, at: int) -> tuple[Words, str, int]:
 
 
 def _take_counted(node: Any, words: Words, kind: tuple[type, ...], ways: dict[str, Pop]) -> Any:
-    """What is in the first key that has some; a `Wait` without any, where the command may."""
+    """Pop from the first nonempty key. If there is none, the blocking forms return a `Wait`."""
     waits = _has_count(words)
     keys, where, count = _counted(words, 2 if waits else 1)
     if where not in ways:

@@ -1,5 +1,7 @@
-"""PUBLISH and its relatives. A message is a write that changes no data: the log carries it to the
-listeners of all nodes, in one order. Subscribing concerns one connection; see serving.subscribing.
+"""PUBLISH and its relatives.
+
+A message is a write that changes no data. The log delivers it to subscribers on all nodes in the
+same order. Subscriptions belong to connections; see `serving.clients.subscribing`.
 """
 
 from __future__ import annotations
@@ -36,7 +38,7 @@ HELP: Final = [
     "PUBLISH channel message", "2.0.0", "Sends a message to listeners.", level=2, grows=False
 )
 def do_publish(node: Any, words: Words) -> int:
-    """Answers how many heard it on the node that was asked."""
+    """Return the number of subscribers on this node that received the message."""
     count: int = node.store.channels.publish(str(words[1]), str(words[2]))
     return count
 
