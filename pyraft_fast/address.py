@@ -84,12 +84,12 @@ def own_host() -> str:
         found = str(socket.gethostbyname(name))
     except OSError:
         found = ""
-    if found and not is_loopback(found) and _is_here(found):
+    if found and not is_loopback(found) and _is_local(found):
         return found
     return _outward_host() or found or name
 
 
-def _is_here(host: str) -> bool:
+def _is_local(host: str) -> bool:
     """Whether this IPv4 address belongs to this machine."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
@@ -141,7 +141,9 @@ def check_nid(nid: str) -> str:
     if not nid or len(nid.encode("utf-8", "surrogateescape")) > NID_BYTES_MAX:
         raise ConfigError(f"node id {nid!r} must have 1 to {NID_BYTES_MAX} bytes")
     if not nid.isprintable() or "/" in nid or "," in nid or " " in nid:
-        raise ConfigError(f"node id {nid!r} may not hold blanks, commas, slashes or control codes")
+        raise ConfigError(
+            f"node id {nid!r} cannot contain spaces, commas, slashes or control codes"
+        )
     return nid
 
 

@@ -26,14 +26,14 @@ SelfT = TypeVar("SelfT", bound="Embedded")
 
 
 @dataclasses.dataclass(slots=True)
-class Visit:
+class _WithBlock:
     """The state of the `with` block that a program runs its node in."""
 
     signals: contextlib.ExitStack = dataclasses.field(default_factory=contextlib.ExitStack)
     starting: Future | None = None  # the start, which runs in another thread
     coroutine: asyncio.Task[object] | None = None
-    is_served: bool = False  # the block is in `wait_stopped`
-    is_told: bool = False  # a signal has asked the block to exit
+    is_waiting: bool = False  # the block is in `wait_stopped`
+    is_signalled: bool = False  # a signal has asked the block to exit
 
 
 class Embedded(Life):
@@ -41,7 +41,7 @@ class Embedded(Life):
 
     def __init__(self) -> None:
         super().__init__()
-        self._visit = Visit()
+        self._with_block = _WithBlock()
 
     # In a thread
 
@@ -51,7 +51,7 @@ class Embedded(Life):
         def end() -> NoReturn:
             raise SystemExit(0)
 
-        self._visit.signals.enter_context(on_signals(end, ENDING))
+        self._with_block.signals.enter_context(on_signals(end, ENDING))
         try:
             self.start()
             self.wait_ready()
@@ -62,7 +62,7 @@ class Embedded(Life):
 
     def __exit__(self, *_: object) -> None:
         """Shut the node down cleanly."""
-        with self._visit.signals.pop_all():
+        with self._with_block.signals.pop_all():
             self._finish()
 
     # In an event loop
@@ -70,14 +70,17 @@ class Embedded(Life):
     async def __aenter__(self: SelfT) -> SelfT:
         """Like `__enter__`, without blocking the loop. Leader tasks will run in this loop."""
         loop = self._keeper.loop = asyncio.get_running_loop()
-        self._visit.coroutine, self._visit.is_told = asyncio.current_task(), False
+        self._with_block.coroutine = asyncio.current_task()
+        self._with_block.is_signalled = False
 
         def end() -> None:
-            loop.call_soon_threadsafe(self._tell)
+            loop.call_soon_threadsafe(self._interrupt_with_block)
 
-        self._visit.signals.enter_context(looking(loop))
-        self._visit.signals.enter_context(on_signals(end, ENDING))
-        starting = self._visit.starting = in_thread(self._begin, f"pyraft-start-{self.nid}")
+        self._with_block.signals.enter_context(looking(loop))
+        self._with_block.signals.enter_context(on_signals(end, ENDING))
+        starting = self._with_block.starting = in_thread(
+            self._start_and_wait, f"pyraft-start-{self.nid}"
+        )
         try:
             await starting
         except BaseException as error:
@@ -85,7 +88,7 @@ class Embedded(Life):
             raise
         return self
 
-    def _begin(self) -> None:
+    def _start_and_wait(self) -> None:
         self.start()
         self.wait_ready()
 
@@ -94,36 +97,36 @@ class Embedded(Life):
     ) -> None:
         """Shut the node down cleanly. A cancellation takes effect only after the shutdown."""
         is_cancelled = isinstance(error, asyncio.CancelledError)
-        with self._visit.signals.pop_all():
+        with self._with_block.signals.pop_all():
             try:
-                await _see_through(in_thread(self._finish, f"pyraft-end-{self.nid}"))
+                await _await_shielded(in_thread(self._finish, f"pyraft-end-{self.nid}"))
             except asyncio.CancelledError:
                 is_cancelled = True
-                if not self._visit.is_told:
+                if not self._with_block.is_signalled:
                     raise
             finally:
-                self._keeper.loop = self._visit.coroutine = None
-        if self._visit.is_told and is_cancelled:
+                self._keeper.loop = self._with_block.coroutine = None
+        if self._with_block.is_signalled and is_cancelled:
             raise SystemExit(self._exit.status) from None
 
     def _finish(self) -> None:
         """Stop the node, which may still be starting."""
-        while self._visit.starting is not None and not self._visit.starting.done():
+        while self._with_block.starting is not None and not self._with_block.starting.done():
             if self.engine.running:  # start() would overlook an earlier shutdown()
                 self.shutdown()
             with contextlib.suppress(Exception):
-                self._visit.starting.get(LOOK_SECONDS)
+                self._with_block.starting.get(LOOK_SECONDS)
         if self.engine.running or not self._stopped.is_set():
             self.shutdown()
         self.join()
 
-    def _tell(self) -> None:
+    def _interrupt_with_block(self) -> None:
         """React to a signal that the program does not handle itself."""
-        if self._visit.is_served:
+        if self._with_block.is_waiting:
             self.shutdown()
-        elif self._visit.coroutine is not None:
-            self._visit.is_told = True
-            self._visit.coroutine.cancel()
+        elif self._with_block.coroutine is not None:
+            self._with_block.is_signalled = True
+            self._with_block.coroutine.cancel()
 
     @contextlib.asynccontextmanager
     async def lifespan(self, _app: object) -> AsyncIterator[None]:
@@ -137,16 +140,16 @@ class Embedded(Life):
         `shutdown()` stops it. So do Ctrl-C, SIGTERM and SIGHUP, unless the program handles them.
         """
         loop = asyncio.get_running_loop()
-        self._visit.is_served = True
+        self._with_block.is_waiting = True
         try:
             with looking(loop), on_signals(self.shutdown, in_asyncio=True):
                 await in_thread(self.join, f"pyraft-join-{self.nid}")
         finally:
-            self._visit.is_served = False
+            self._with_block.is_waiting = False
         return self.exit_status
 
 
-async def _see_through(future: Future) -> None:
+async def _await_shielded(future: Future) -> None:
     """Wait for `future`, deferring any cancellation until it is done."""
     cancelled: asyncio.CancelledError | None = None
     while not future.done():

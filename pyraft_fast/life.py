@@ -50,7 +50,9 @@ class Life(DataView):
         self.logger = logging.getLogger("pyraft_fast")
         self._exit = Exit()
         self.shutdown_event = threading.Event()
-        self._life = threading.RLock()  # a signal handler may interrupt the thread that holds it
+        self._shutdown_lock = (
+            threading.RLock()
+        )  # a signal handler may interrupt the thread that holds it
         self._stopped = threading.Event()
         self._stopped.set()
         self._ending: threading.Thread | None = None
@@ -160,7 +162,7 @@ class Life(DataView):
         """
         began = time.monotonic()
         first, again = READY_SAID_SECONDS
-        say_at = began + first
+        warn_at = began + first
         while not self.shutdown_flag:
             try:
                 self.engine.catch_up().get()
@@ -169,9 +171,9 @@ class Life(DataView):
                 now = time.monotonic()
                 if seconds is not None and now >= began + seconds:
                     raise NoAnswer(f"node {self.nid} is not ready: {error}") from None
-                if now >= say_at:
-                    say_at = now + again
-                    self.log_warn(f"not ready yet, and waits: {error}")
+                if now >= warn_at:
+                    warn_at = now + again
+                    self.log_warn(f"not ready yet, still waiting: {error}")
             self.shutdown_event.wait(READY_AGAIN_SECONDS)
         self._exit.see()
         why = self.exit_reason or "it was told to stop"
@@ -179,7 +181,7 @@ class Life(DataView):
 
     def shutdown(self) -> None:
         """Begin to stop: hand over leadership and disconnect clients. Use `join()` to wait."""
-        with self._life:
+        with self._shutdown_lock:
             if self.shutdown_flag:
                 return
             self.shutdown_event.set()
@@ -262,21 +264,21 @@ class Life(DataView):
 
     def log_debug(self, msg: str) -> None:
         """Log a line at level DEBUG."""
-        self._say(logging.DEBUG, msg)
+        self._log_with_prefix(logging.DEBUG, msg)
 
     def log_info(self, msg: str) -> None:
         """Log a line at level INFO."""
-        self._say(logging.INFO, msg)
+        self._log_with_prefix(logging.INFO, msg)
 
     def log_warn(self, msg: str) -> None:
         """Log a line at level WARNING."""
-        self._say(logging.WARNING, msg)
+        self._log_with_prefix(logging.WARNING, msg)
 
     def log_error(self, msg: str) -> None:
         """Log a line at level ERROR."""
-        self._say(logging.ERROR, msg)
+        self._log_with_prefix(logging.ERROR, msg)
 
-    def _say(self, level: int, msg: str) -> None:
+    def _log_with_prefix(self, level: int, msg: str) -> None:
         if self.logger.isEnabledFor(level):
             node = f"{self.nid}-{self.term}({self.state})"
             self.logger.log(level, "[%s] %s", node, msg, extra={"node": node})

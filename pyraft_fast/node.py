@@ -252,13 +252,13 @@ class RaftNode(Embedded):
 
     def add_node(self, nid: str, addr: str) -> bool:
         """Add a running node that is waiting to join. Returns False if that is refused."""
-        return self._changed("add", nid, addr)
+        return self._change_members("add", nid, addr)
 
     def del_node(self, nid: str) -> bool:
         """Remove a member permanently. Returns False if that is refused."""
-        return self._changed("remove", nid, "")
+        return self._change_members("remove", nid, "")
 
-    def _changed(self, op: str, nid: str, addr: str) -> bool:
+    def _change_members(self, op: str, nid: str, addr: str) -> bool:
         try:
             self.engine.change(op, nid, addr).get(REQUEST_SECONDS)
         except RaftException as error:
@@ -291,12 +291,12 @@ class RaftNode(Embedded):
         if the snapshot cannot be read.
         """
         if self.engine.running:
-            raise StartError("load() comes before start()")
+            raise StartError("load() must be called before start()")
         self.settings.load = import_snapshot(filename, self.settings)
         if not self.settings.load:
             self.log_warn(
                 f"this node has files in {self.settings.folder} and goes on with them; {filename} "
-                "is not loaded. To begin anew from it, stop all nodes and empty their folders"
+                "is not loaded. To start over from it, stop all nodes and empty their folders"
             )
         return bool(self.settings.load)
 

@@ -23,20 +23,20 @@ from pyraft_fast.errors import ConfigError, StartError
 from pyraft_fast.storage.lock import lock_folder
 
 DESCRIPTION: Final = """\
-Make a cluster of one out of the files of a node that survived, when a majority of its cluster is
-lost for good. Nothing else can help then, and nothing else needs this: as long as a majority can
-be started again, start it, and remove the dead members with `raft node remove`.
+Turn a surviving node into a new one-node cluster after a majority of its cluster has been
+lost for good. Use this only as a last resort. If a majority can still be started,
+start it and remove the dead members with `raft node remove`.
 
 Writes that other members acknowledged and this node never received are gone. Run with --dry-run on
 every survivor, and recover the one with the highest last term, then the highest last index. The
 node must be stopped. Its old files are kept in a folder beside the new ones.
 """
 EPILOG: Final = """\
-After it, start the node as always, without -e. Every other node, an old member too, must join it
+Afterwards start the node as usual, without -e. Every other node, an old member too, must join it
 with an empty folder and -e; old members with their files are refused by name.
 
 exit status: 0 done (or --dry-run said what would be done); 1 nothing was done, or an interrupted
-run has to be repeated: the reason is the last line; 2 flags that cannot be used.
+run has to be repeated: the reason is the last line; 2 invalid flags.
 """
 STOP_IT: Final = "stop it first"
 
@@ -56,12 +56,12 @@ def run(argv: Sequence[str], out: TextIO, terminal: TextIO | None = None) -> int
             out.write(f"An interrupted recover of node {nid} in {args.folder} can be finished.\n")
             if not args.dry_run:
                 _confirm(nid, args.yes, out, terminal)
-                _say_done(args.folder, nid, rescue.finish(args.folder, nid), out)
+                _print_next_steps(args.folder, nid, rescue.finish(args.folder, nid), out)
             return 0
         survivor = rescue.examine(args.folder, nid)
         addr = addr or (survivor.me.addr if survivor.me is not None else "")
         if not addr:
-            raise ConfigError(f"node {nid} is no member in its own files; give its address with -a")
+            raise ConfigError(f"node {nid} is not in its member list; give its address with -a")
         out.write(report(survivor, addr))
         if args.dry_run:
             out.write("\nDry run: nothing was changed.\n")
@@ -70,7 +70,7 @@ def run(argv: Sequence[str], out: TextIO, terminal: TextIO | None = None) -> int
         cluster = random.SystemRandom().getrandbits(64) | 1
         backup = rescue.rescue(survivor, cluster, addr)
         out.write(f"\nNode {nid} is now the one member of cluster {cluster:016x}.\n")
-        _say_done(args.folder, nid, backup, out, addr)
+        _print_next_steps(args.folder, nid, backup, out, addr)
         return 0
     finally:
         if lock >= 0:
@@ -87,14 +87,12 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--dir", dest="folder", default=".", help="folder of the survivor's files")
     parser.add_argument(
-        "-i", dest="nid", metavar="ID", help="node id (may be left out for the only one there)"
+        "-i", dest="nid", metavar="ID", help="node id (optional if the folder has only one)"
     )
     parser.add_argument(
         "-a", dest="addr", metavar="IP:PORT", help="its address from now on (default: as before)"
     )
-    parser.add_argument(
-        "--dry-run", action="store_true", help="say what is there and what would be done; no more"
-    )
+    parser.add_argument("--dry-run", action="store_true", help="only report what would be done")
     parser.add_argument("--yes", action="store_true", help="do it without asking")
     return parser
 
@@ -118,8 +116,8 @@ def _confirm(nid: str, yes: bool, out: TextIO, terminal: TextIO | None) -> None:
     if yes:
         return
     if terminal is None or not terminal.isatty():
-        raise StartError("nothing was changed: without a terminal to ask at, --yes is needed")
-    out.write(f"\nType the node's id ({nid}) to go on, anything else to leave it: ")
+        raise StartError("nothing was changed: without a terminal, --yes is needed")
+    out.write(f"\nType the node's id ({nid}) to continue, or anything else to cancel: ")
     out.flush()
     if terminal.readline().strip() != nid:
         raise StartError("nothing was changed: not confirmed")
@@ -156,23 +154,25 @@ def _warnings(survivor: Survivor) -> list[str]:
     ]
     if survivor.doubtful:
         lines += [
-            f"- Behind index {survivor.commit}, entries not known to be committed: "
+            f"- After index {survivor.commit}, entries not known to be committed: "
             f"{survivor.doubtful}; commands in them: {survivor.doubtful_commands}.",
             "  They will be taken as committed, since a majority may have acknowledged them; so",
             "  writes that were answered with UNCERTAIN, or not at all, may show.",
         ]
     else:
-        lines.append("- All entries here are known to be committed; whether there are more is not.")
+        lines.append("- All entries here are known to be committed; other nodes may have had more.")
     if survivor.others:
         lines += [
-            "- Were a majority of the old members started again, there would be two clusters: make",
+            "- Restarting a majority of the old members would give you two clusters, so make",
             "  sure that they stay stopped. They can join the new one after their folders are "
             "emptied.",
         ]
     return lines
 
 
-def _say_done(folder: str, nid: str, backup: str, out: TextIO, addr: str = "IP:PORT") -> None:
+def _print_next_steps(
+    folder: str, nid: str, backup: str, out: TextIO, addr: str = "IP:PORT"
+) -> None:
     words = ["pyraft-fast", "-i", nid, "-a", addr, "--dir", folder]
     out.write(f"The old files are kept in {backup}.\n")
     out.write(f"Start it:          {shlex.join(words)}\n")

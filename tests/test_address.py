@@ -98,7 +98,7 @@ def test_own_host_is_one_that_others_reach(
     names = ["lo", "down", *interfaces]
     monkeypatch.setattr(socket, "if_nameindex", lambda: list(enumerate(names, 1)))
     monkeypatch.setattr(address.fcntl, "ioctl", ask)
-    monkeypatch.setattr(address, "_is_here", lambda host: host in interfaces.values())
+    monkeypatch.setattr(address, "_is_local", lambda host: host in interfaces.values())
     assert own_host() == expected
 
 

@@ -136,13 +136,13 @@ def _read_changes(
                 continue
             if name in PARAMETERS or name in ALIASES:
                 today = ALIASES.get(name, name)
-                hints[today] = _read_theirs(PARAMETERS[today], text)
+                hints[today] = _read_redis_parameter(PARAMETERS[today], text)
             elif name in OWN:
-                own[OWN[name]] = _read_own(settings, OWN[name], text)
+                own[OWN[name]] = _read_setting(settings, OWN[name], text)
             elif name == log_level.NAME:
                 log_level.read(text)
             else:  # the port
-                raise _stuck(SETTINGS["addr"])
+                raise _needs_restart(SETTINGS["addr"])
         except ConfigError as error:
             raise _refusal(name, str(error)) from None
     _check_files(settings, own)
@@ -163,22 +163,22 @@ def _check_files(settings: Settings, own: Mapping[str, Any]) -> None:
             raise _refusal(SETTINGS[name].config, str(error)) from None
 
 
-def _read_theirs(parameter: Parameter, text: str) -> str:
+def _read_redis_parameter(parameter: Parameter, text: str) -> str:
     value = parameter.read(text)
     if parameter.reason and value != parameter.value:
         raise ConfigError(parameter.reason)
     return value
 
 
-def _read_own(settings: Settings, name: str, text: str) -> Any:
+def _read_setting(settings: Settings, name: str, text: str) -> Any:
     setting = SETTINGS[name]
     value = setting.read(text)
     if not setting.changes and value != getattr(settings, name):
-        raise _stuck(setting)
+        raise _needs_restart(setting)
     return value
 
 
-def _stuck(setting: Setting) -> ConfigError:
+def _needs_restart(setting: Setting) -> ConfigError:
     return ConfigError(f"it can't change while the node runs; start it with {setting.flag}")
 
 

@@ -45,7 +45,7 @@ LISTS: Final[tuple[type, ...]] = (RedisList, list)
 ZSETS: Final[tuple[type, ...]] = (SortedSet,)
 
 
-def _take(
+def _pop_first(
     store: Store, keys: Words, kind: tuple[type, ...], pop: Pop, count: int
 ) -> tuple[Key, list[Any]] | None:
     """Pop up to `count` elements from the first nonempty key. Returns None if all are empty."""
@@ -84,7 +84,7 @@ def _without_other_types(kind: tuple[type, ...], words: Words, look: Any) -> Wor
 
     if option(words[0]) in ("BLMOVE", "BRPOPLPUSH"):
         return words if fits(words[1]) else None
-    named = _counted(words, 2)[0] if _has_count(words) else _between(words)
+    named = _parse_mpop(words, 2)[0] if _has_count(words) else _keys_before_timeout(words)
     keys = list(filter(fits, named))
     if not keys:
         return None
@@ -98,7 +98,7 @@ _RULES: Final = {
 }
 
 
-def _is_empty(kind: tuple[type, ...], keys_of: Callable[[Words], Words]) -> Handler:
+def _wait_if_empty(kind: tuple[type, ...], keys_of: Callable[[Words], Words]) -> Handler:
     """Build an `idle` handler, which blocks without a log entry if none of the keys exists."""
 
     def answer(node: Any, words: Words) -> Any:
@@ -115,7 +115,7 @@ def _has_count(words: Words) -> bool:
     return option(words[0]) in ("BLMPOP", "BZMPOP")
 
 
-def _between(words: Words) -> Words:
+def _keys_before_timeout(words: Words) -> Words:
     return words[1:-1]
 
 
@@ -128,9 +128,9 @@ def _push_back(words: Words, answer: Any) -> list[list[Any]]:
     return [[push, answer[0], answer[1]]]
 
 
-def _popped(node: Any, words: Words, kind: tuple[type, ...], pop: Pop) -> Any:
+def _pop_or_wait(node: Any, words: Words, kind: tuple[type, ...], pop: Pop) -> Any:
     seconds = timeout_of(words[-1])
-    found = _take(node.store, words[1:-1], kind, pop, 1)
+    found = _pop_first(node.store, words[1:-1], kind, pop, 1)
     return _waiting(kind, words[1:-1], seconds) if found is None else found
 
 
@@ -139,13 +139,13 @@ def _popped(node: Any, words: Words, kind: tuple[type, ...], pop: Pop) -> Any:
     "2.0.0",
     "Removes the first element of a list, or waits for one.",
     level=2,
-    idle=_is_empty(LISTS, _between),
+    idle=_wait_if_empty(LISTS, _keys_before_timeout),
     give_back=_push_back,
     grows=False,
     access="RW",
 )
 def do_blpop(node: Any, words: Words) -> Any:
-    found = _popped(node, words, LISTS, _from_left)
+    found = _pop_or_wait(node, words, LISTS, _from_left)
     return found if isinstance(found, Wait) else [found[0], *found[1]]
 
 
@@ -154,17 +154,17 @@ def do_blpop(node: Any, words: Words) -> Any:
     "2.0.0",
     "Removes the last element of a list, or waits for one.",
     level=2,
-    idle=_is_empty(LISTS, _between),
+    idle=_wait_if_empty(LISTS, _keys_before_timeout),
     give_back=_push_back,
     grows=False,
     access="RW",
 )
 def do_brpop(node: Any, words: Words) -> Any:
-    found = _popped(node, words, LISTS, _from_right)
+    found = _pop_or_wait(node, words, LISTS, _from_right)
     return found if isinstance(found, Wait) else [found[0], *found[1]]
 
 
-def _has_source(node: Any, words: Words) -> Any:
+def _wait_for_source(node: Any, words: Words) -> Any:
     seconds = timeout_of(words[-1])
     return (
         NotImplemented
@@ -178,7 +178,7 @@ def _has_source(node: Any, words: Words) -> Any:
     "6.2.0",
     "Moves an element, or waits for one.",
     level=2,
-    idle=_has_source,
+    idle=_wait_for_source,
     may_wait=True,
     access="RW W",
 )
@@ -195,7 +195,7 @@ def do_blmove(node: Any, words: Words) -> Any:
     "2.2.0",
     "Moves the last element, or waits.",
     level=2,
-    idle=_has_source,
+    idle=_wait_for_source,
     may_wait=True,
     access="RW W",
 )
@@ -218,13 +218,13 @@ def _add_back(words: Words, answer: Any) -> list[list[Any]]:
     "Removes the member with the lowest score, or waits for one.",
     group="sorted-set",
     level=2,
-    idle=_is_empty(ZSETS, _between),
+    idle=_wait_if_empty(ZSETS, _keys_before_timeout),
     give_back=_add_back,
     grows=False,
     access="RW",
 )
 def do_bzpopmin(node: Any, words: Words) -> Any:
-    found = _popped(node, words, ZSETS, _lowest)
+    found = _pop_or_wait(node, words, ZSETS, _lowest)
     return found if isinstance(found, Wait) else [found[0], *found[1][0]]
 
 
@@ -234,20 +234,20 @@ def do_bzpopmin(node: Any, words: Words) -> Any:
     "Removes the member with the highest score, or waits for one.",
     group="sorted-set",
     level=2,
-    idle=_is_empty(ZSETS, _between),
+    idle=_wait_if_empty(ZSETS, _keys_before_timeout),
     give_back=_add_back,
     grows=False,
     access="RW",
 )
 def do_bzpopmax(node: Any, words: Words) -> Any:
-    found = _popped(node, words, ZSETS, _highest)
+    found = _pop_or_wait(node, words, ZSETS, _highest)
     return found if isinstance(found, Wait) else [found[0], *found[1][0]]
 
 
 # LMPOP, ZMPOP and their blocking forms
 
 
-def _counted(words: Words, at: int) -> tuple[Words, str, int]:
+def _parse_mpop(words: Words, at: int) -> tuple[Words, str, int]:
     """Parse `numkeys key ...
 
     WHERE [COUNT count]` at `at` into (keys, where, count). As in Redis, a bad keyword is reported
@@ -271,14 +271,14 @@ def _counted(words: Words, at: int) -> tuple[Words, str, int]:
     return words[at + 1 : end], where, count or 1
 
 
-def _take_counted(node: Any, words: Words, kind: tuple[type, ...], ways: dict[str, Pop]) -> Any:
+def _mpop(node: Any, words: Words, kind: tuple[type, ...], ways: dict[str, Pop]) -> Any:
     """Pop from the first nonempty key. If there is none, the blocking forms return a `Wait`."""
     waits = _has_count(words)
-    keys, where, count = _counted(words, 2 if waits else 1)
+    keys, where, count = _parse_mpop(words, 2 if waits else 1)
     if where not in ways:
         raise syntax_error()
     seconds = timeout_of(words[1]) if waits else None
-    found = _take(node.store, keys, kind, ways[where], count)
+    found = _pop_first(node.store, keys, kind, ways[where], count)
     if found is not None:
         return list(found)
     return _waiting(kind, keys, seconds) if waits else NIL_ARRAY
@@ -293,7 +293,7 @@ def _take_counted(node: Any, words: Words, kind: tuple[type, ...], ways: dict[st
     access="RW",
 )
 def do_lmpop(node: Any, words: Words) -> Any:
-    return _take_counted(node, words, LISTS, ENDS)
+    return _mpop(node, words, LISTS, ENDS)
 
 
 @COMMANDS.write(
@@ -306,11 +306,11 @@ def do_lmpop(node: Any, words: Words) -> Any:
     access="RW",
 )
 def do_zmpop(node: Any, words: Words) -> Any:
-    return _take_counted(node, words, ZSETS, SCORES)
+    return _mpop(node, words, ZSETS, SCORES)
 
 
 def _push_all_back(words: Words, answer: Any) -> list[list[Any]]:
-    where = _counted(words, 2)[1]
+    where = _parse_mpop(words, 2)[1]
     push = "lpush" if where == "LEFT" else "rpush"
     return [[push, answer[0], *reversed(answer[1])]]
 
@@ -324,13 +324,13 @@ def _add_all_back(words: Words, answer: Any) -> list[list[Any]]:
     "7.0.0",
     "Removes elements of the first list that has some, or waits.",
     level=2,
-    idle=_is_empty(LISTS, lambda words: _counted(words, 2)[0]),
+    idle=_wait_if_empty(LISTS, lambda words: _parse_mpop(words, 2)[0]),
     give_back=_push_all_back,
     grows=False,
     access="RW",
 )
 def do_blmpop(node: Any, words: Words) -> Any:
-    return _take_counted(node, words, LISTS, ENDS)
+    return _mpop(node, words, LISTS, ENDS)
 
 
 @COMMANDS.write(
@@ -339,10 +339,10 @@ def do_blmpop(node: Any, words: Words) -> Any:
     "Removes members of the first sorted set that has some, or waits.",
     group="sorted-set",
     level=2,
-    idle=_is_empty(ZSETS, lambda words: _counted(words, 2)[0]),
+    idle=_wait_if_empty(ZSETS, lambda words: _parse_mpop(words, 2)[0]),
     give_back=_add_all_back,
     grows=False,
     access="RW",
 )
 def do_bzmpop(node: Any, words: Words) -> Any:
-    return _take_counted(node, words, ZSETS, SCORES)
+    return _mpop(node, words, ZSETS, SCORES)
