@@ -72,6 +72,7 @@ class Client:
         self._lines: set[Line] = set()  # all connections
         self._free: list[Line] = []  # idle connections
         self._calls: dict[type[Machine], Any] = {}
+        self._only: Address | None = None  # set by `stay`
         self._is_closed = False
         self._pid = os.getpid()
 
@@ -100,6 +101,10 @@ class Client:
             return answer
 
         return Waiting(lambda kind: None, asking(machine, send))[machine]
+
+    def stay(self) -> None:
+        """Stop failing over: send all further commands, and retries, to the current member."""
+        self._only = self._cluster.current
 
     def close(self) -> None:
         """End all sessions and connections. Writes in flight may still take effect."""
@@ -152,7 +157,7 @@ class Client:
 
     def _try(self, errand: Errand) -> float | None:
         """Make one attempt. Returns None when done, or the seconds to wait before the next."""
-        member = self._cluster.current
+        member = self._only or self._cluster.current
         try:
             line = self._line(errand.left(time.monotonic()))
         except (OSError, RaftException) as error:
@@ -186,7 +191,7 @@ class Client:
 
     def _line(self, seconds: float) -> Line:
         """An idle or new connection to the current member."""
-        member = self._cluster.current
+        member = self._only or self._cluster.current
         with contextlib.suppress(IndexError):
             while True:
                 line = self._free.pop()

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, TextIO
 
 from pyraft_fast.client.threads import Client
-from pyraft_fast.errors import ConfigError, StorageError
+from pyraft_fast.errors import ConfigError, RaftException, StorageError
 from pyraft_fast.moving.connecting import (
     ADDRESS_HELP,
     Parser,
@@ -99,21 +99,23 @@ def fetch(client: Client, progress: Progress) -> Iterator[bytes]:
     linearizable read.
     """
     name = client.command("RAFT.BACKUP")
-    offset = 0
-    while True:
+    client.stay()  # no other node has this backup
+    offset, total = 0, -1
+    while offset != total:
         total, piece = client.command("RAFT.BACKUP", name, offset)
         if total < 0:
             progress.show("the node is writing a snapshot")
             time.sleep(POLL_SECONDS)
             continue
         if not piece:
-            break
+            raise StorageError(f"only {offset} of the backup's {total} bytes arrived")
         data = raw(piece)
         offset += len(data)
         yield data
         progress.show(f"{size_of(offset)} of {size_of(total)}", offset, total)
-    if offset != total:
-        raise StorageError(f"only {offset} of the backup's {total} bytes arrived")
+    # Reading at the end closes the file on the node, so a retry of this request finds no backup.
+    with contextlib.suppress(RaftException):
+        client.command("RAFT.BACKUP", name, offset)
 
 
 def write_file(path: str, pieces: Iterator[bytes]) -> Meta:
