@@ -7,6 +7,7 @@ finds it by all its sources. Were one missing in a parcel, it would not, and the
 from __future__ import annotations
 
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -22,10 +23,7 @@ from pyraft_fast.version import VERSION
 from tests.test_dockerfile import build_wheel
 
 ROOT = Path(__file__).resolve().parents[1]
-EXTENSIONS = (
-    "_ahead", "_dice", "_digest", "_elements", "_entry", "_glob", "_hub", "_lua", "_memory",
-    "_hll", "_pen", "_quorum", "_ranks", "_rdb", "_resp", "_ring", "_slot", "_system", "_wire",
-)  # fmt: skip
+EXTENSIONS = [path.stem for path in (ROOT / "ext").glob("*.pyx")]
 
 
 @pytest.fixture(scope="module")
@@ -83,8 +81,8 @@ def test_wheel_holds_the_package_and_nothing_else(parcels: tuple[Path, Path]) ->
         "_consensus__mypyc",
         "_handlers__mypyc",
         "core/raft",
-        "serving/row",
-        "worker/strings",
+        "serving/replica/row",
+        "worker/commands/strings",
     )
     for module in shipped:
         assert [n for n in names if re.match(rf"pyraft_fast/{module}\..*\.so$", n)], module
@@ -98,8 +96,24 @@ def test_wheel_holds_the_package_and_nothing_else(parcels: tuple[Path, Path]) ->
     assert {name for name in names if name.endswith(".lua")} == libraries
     required = re.findall(r"^Requires-Dist: ([A-Za-z0-9_-]+)[^;\n]*(?:;.*)?$", metadata, re.M)
     runtime = {r for r in required if not re.search(rf"Requires-Dist: {r}.*extra ==", metadata)}
-    expected = {"aiohttp", "lupa", "msgpack", "msgspec", "prometheus-client", "uvloop"}
+    expected = {"aiohttp", "lupa", "msgspec", "prometheus-client", "sortedcontainers", "uvloop"}
     assert runtime == expected, "no client, no build tool"
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.skipif(
+    (platform.machine(), *platform.libc_ver()) != ("x86_64", "glibc", "2.36"),
+    reason="the tag is promised for wheels built on Debian 12",
+)
+def test_wheel_needs_only_glibc_2_26(parcels: tuple[Path, Path]) -> None:
+    with zipfile.ZipFile(parcels[1]) as archive:
+        needed = {
+            (int(minor), name)
+            for name in archive.namelist()
+            for minor in re.findall(rb"\0GLIBC_2\.(\d+)", archive.read(name))
+        }
+    minor, name = max(needed)
+    assert minor <= 26, f"{name} needs glibc 2.{minor}; see ext/old_glibc.h"
 
 
 @pytest.mark.timeout(600)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import gc
 import os
 import struct
@@ -20,6 +19,7 @@ from pyraft_fast.limits import RECORD_BYTES_MAX, RING_BYTES
 from pyraft_fast.link import ring as doorbells
 from tests.fuzz.fuzz_ring import PAIRS, compare, content, fuzz_round
 from tests.samples import examples
+from tests.sealed_memory import SEALS, memory_file
 from tests.twins.ring_twin import CONTROL_BYTES, HEAD, TAIL, TURN, VERSION
 
 SIZE = 4096
@@ -321,16 +321,7 @@ def test_the_memory_cannot_shrink_or_grow(product: tuple[Ring, Ring]) -> None:
             os.ftruncate(product[1].fd, length)
 
 
-def memory_file(content_bytes: bytes, length: int, seals: int) -> int:
-    fd = os.memfd_create("no ring", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
-    os.ftruncate(fd, length)
-    os.pwrite(fd, content_bytes, 0)
-    fcntl.fcntl(fd, fcntl.F_ADD_SEALS, seals)
-    return fd
-
-
 GOOD = struct.pack("<QIIQ", int.from_bytes(b"raftring", "little"), VERSION, 0, SIZE)
-SEALS = fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW
 
 
 @pytest.mark.parametrize(

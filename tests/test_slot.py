@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import random
 import select
@@ -15,6 +14,7 @@ import pytest
 from pyraft_fast._slot import ADDED, ADDED_TELL, NOT_ADDED, Slot
 from pyraft_fast.errors import InvariantError
 from pyraft_fast.limits import BATCH_COMMANDS_MAX, SLOT_BYTES
+from tests.sealed_memory import SEALS, memory_file
 
 SIZE = 64
 CONTROL_BYTES = 4096
@@ -133,11 +133,8 @@ def test_a_closed_slot_refuses(call: str) -> None:
 @pytest.mark.parametrize("length", [0, CONTROL_BYTES, CONTROL_BYTES + SIZE])
 @pytest.mark.parametrize("sealed", [True, False])
 def test_only_a_slot_can_be_attached(length: int, sealed: bool) -> None:
-    fd = os.memfd_create("no slot", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+    fd = memory_file(b"", length, SEALS if sealed else 0)
     try:
-        os.ftruncate(fd, length)
-        if sealed:
-            fcntl.fcntl(fd, fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK)
         open_before = len(os.listdir("/proc/self/fd"))
         with pytest.raises(InvariantError, match="no slot"):
             Slot.attach(fd)

@@ -7,13 +7,13 @@ no copies of the other side's positions.
 
 from __future__ import annotations
 
-import fcntl
 import mmap
 import os
 import struct
 
 from pyraft_fast.errors import InvariantError
 from pyraft_fast.limits import RECORD_BYTES_MAX
+from tests.sealed_memory import SEALS, memory_file
 
 CONTROL_BYTES = 4096
 MAGIC = int.from_bytes(b"raftring", "little")
@@ -39,9 +39,7 @@ class TwinRing:
 
     @classmethod
     def create(cls, size: int) -> TwinRing:
-        fd = os.memfd_create("ring twin", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
-        os.ftruncate(fd, CONTROL_BYTES + size)
-        fcntl.fcntl(fd, fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW)
+        fd = memory_file(b"", CONTROL_BYTES + size, SEALS)
         os.pwrite(fd, struct.pack("<QIIQ", MAGIC, VERSION, 0, size), 0)
         return cls(fd)
 
