@@ -3,7 +3,6 @@ cimport cython
 from pyraft_fast._digest cimport asked, lying, storable
 from pyraft_fast.machines.forms cimport Form
 
-cdef object GONE
 cdef class StoredFields(Part)
 
 
