@@ -1,10 +1,12 @@
-"""Membership changes: proposed by the leader one at a time, and what follows when they are certain.
+"""Membership changes, which the leader proposes one at a time.
 
-A change goes into the log and is in force where it is appended; the next one may follow when it is
-committed, and the first of a term only behind a committed entry of that term (the correction to
-thesis section 4.1 of 2015). Newcomers are learners; the leader promotes them when a round of
-catching up took less than an election timeout (4.2.1). A leader that removed itself leads on until
-that is committed, then steps down (4.2.2). A removed node is told so, once it is certain.
+A change takes effect on a node as soon as it is appended there. The next change must wait until it
+is committed. The first change of a term must also wait until an entry of that term is committed
+(the 2015 correction to thesis section 4.1).
+
+New nodes start as learners, and are promoted once a catch-up round takes less than an election
+timeout (4.2.1). A leader that removes itself keeps leading until the change is committed, and then
+steps down (4.2.2). A removed node is notified when its removal is committed.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from pyraft_fast.errors import MembershipError, TryAgain
 
 
 def propose(raft: State, op: str, nid: str, addr: str, incarnation: int) -> int:
-    """Carry out `Raft.propose_change`."""
+    """Implement `Raft.propose_change`."""
     if raft.role is not Role.LEADER:
         raise TryAgain("this node does not lead; nothing was changed")
     if raft.transferee:
@@ -82,7 +84,7 @@ def _rejoined(
 def _observed(
     old: Membership, member: Member | None, nid: str, addr: str, incarnation: int
 ) -> Membership:
-    """The node is a member without a vote, whatever it was before."""
+    """Make the node an observer, whatever it was before."""
     if member is None:
         return old.with_added(nid, addr, incarnation, OBSERVER)
     if member.incarnation != incarnation:
@@ -91,14 +93,14 @@ def _observed(
 
 
 def _check_majority_stays(raft: State, op: str, nid: str, old: Membership, new: Membership) -> None:
-    """Refuse what would leave the cluster without a majority that answers."""
+    """Refuse a change that would leave the cluster without a reachable majority."""
     if op == "promote":
         peer = raft.progress[nid]
         if peer.state != REPLICATE or peer.match < raft.log.commit:
             raise TryAgain(f"node {nid} has not caught up yet; nothing was changed")
     alive = sum(1 for member in new.voters if _is_alive(raft, member))
     if alive <= len(new.voters) // 2:
-        # Who comes back without its files waits for the others to come back, too.
+        # A node that returns without its files should retry until the others are back, too.
         kind = TryAgain if op in ("rejoin", "observe") else MembershipError
         raise kind(
             f"after this change only {alive} of {len(new.voters)} voters would answer; "
@@ -125,7 +127,7 @@ def _append(raft: State, membership: Membership) -> int:
 
 
 def tick(raft: State) -> None:
-    """Promote a learner that has caught up; at most one change is under way."""
+    """Promote a learner that has caught up, unless another change is in progress."""
     if raft.role is not Role.LEADER or raft.heartbeat_elapsed or raft.transferee:
         return
     log = raft.log
@@ -139,9 +141,9 @@ def tick(raft: State) -> None:
 
 
 def _has_caught_up(raft: State, peer: Progress) -> bool:
-    """Did the last round of catching up end, and take less than an election timeout?
+    """Whether the learner has just finished a catch-up round within an election timeout.
 
-    It ends with an answer that came after it began, so that no dead learner becomes a voter.
+    Only a reply received after the round began can finish it, so a dead learner is never promoted.
     """
     if peer.state != REPLICATE or peer.match < peer.round_end:
         return False
@@ -153,11 +155,11 @@ def _has_caught_up(raft: State, peer: Progress) -> bool:
     return took <= raft.config.election_ticks_max and peer.match >= raft.term_start
 
 
-# What follows
+# After the commit
 
 
 def on_committed(raft: State) -> None:
-    """A membership is certain: who left is told, be it this very node."""
+    """A membership was committed: notify the nodes it removes, which may include this one."""
     if raft.role is Role.LEADER and raft.log.config_index <= raft.log.commit:
         _tell_who_left(raft, raft.log.membership)
         raft.take_peers()
@@ -167,7 +169,7 @@ def on_committed(raft: State) -> None:
 
 
 def _tell_who_left(raft: State, membership: Membership) -> None:
-    """Best effort: whoever misses it is told when it asks for votes."""
+    """Best effort: a node that misses the notice gets it when it asks for votes."""
     index = len(raft.log.configs) - 2
     if index < 0:
         return
@@ -180,9 +182,10 @@ def _tell_who_left(raft: State, membership: Membership) -> None:
 
 
 def _hand_over(raft: State) -> None:
-    """Step down; the best of the others need not wait for a timeout.
+    """Step down, and ask the best successor to campaign without waiting for a timeout.
 
-    It is not told what is committed: knowing this node to be removed, it would not listen.
+    The successor is not sent the commit index, because it would ignore this node if it knew that
+    the removal was committed.
     """
     successor = transfer.best_successor(raft, can_catch_up=False)
     for peer in raft.progress.values():

@@ -1,11 +1,12 @@
-"""What is committed here stands in the log of every later leader: the promise, held where it shows.
+"""Check that the leader's log contains everything that is committed on this node.
 
-It rests on nodes that keep what they acknowledged. A majority may lose that all the same: with
-weaker sync modes when its machines lose power at once, and in every mode when people put files back
-from an older copy. Then it elects a leader that never had what this node knows to be committed.
-Taking the new entries would mean to unsay what was answered and applied; saying that all is well
-would have the leader count entries that this node does not have. So it goes no further, and says
-what happened. The leader and those that follow it go on.
+Raft guarantees this as long as nodes keep what they acknowledged. But a majority can lose entries:
+in the weaker sync modes if its machines lose power together, and in any mode if someone restores
+old copies of its files. It may then elect a leader that lacks committed entries.
+
+A node that notices has no safe way to continue. Accepting the leader's entries would undo writes
+that it has applied and answered. Claiming to agree would make the leader count entries that this
+node does not have. So it stops with an explanation, and the others carry on.
 """
 
 from __future__ import annotations
@@ -17,10 +18,10 @@ from pyraft_fast.errors import LostEntries
 
 
 def compare(raft: State, message: Message) -> None:
-    """Hold the newest place that an APPEND message tells of what is committed here.
+    """Raise LostEntries if an APPEND message contradicts the committed entries.
 
-    Entries with the same index and term have the same before them: one place is enough. Raises
-    LostEntries.
+    Checking the last committed index it covers is enough: logs that agree on an entry's index and
+    term also agree on everything before it.
     """
     entries = message.entries
     index = min(message.index + len(entries), raft.log.commit)
@@ -29,10 +30,10 @@ def compare(raft: State, message: Message) -> None:
 
 
 def hold(raft: State, index: int, term: int) -> None:
-    """The leader's entry `index`, which is committed here, is of `term`. Raises as `compare`."""
+    """Raise LostEntries unless committed entry `index` has `term`, as it does on the leader."""
     log = raft.log
     here = log.term(index)
-    if here == UNKNOWN:  # a snapshot has it; terms never fall, so it cannot be newer than this
+    if here == UNKNOWN:  # compacted; it cannot be newer than the last committed entry
         here = min(term, log.term(log.commit))
     if here == term:
         return

@@ -1,11 +1,13 @@
-"""Elections: who may ask, who gets a vote, and what a newer or older term does.
+"""Elections: who may campaign, who gets a vote, and how other terms are handled.
 
-Before it raises its term, a node asks whether it could win (PreVote, thesis section 9.6); the
-question changes nothing on the asked node, neither term, vote nor timer. A vote goes to the first
-candidate of a term whose log is at least as complete (3.6.1), and is on disk before it is sent. A
-node that hears a leader, or may have heard one before it restarted, ignores both questions (4.2.3;
-see `leases`), unless that leader itself asks, or has sent the candidate. Whoever asks with an old
-term is told the new one, or it would never learn it.
+Before a node raises its term, it asks whether it could win (PreVote, thesis section 9.6). The
+question does not change the receiver's term, vote or timer. A vote goes to the term's first
+candidate whose log is at least as up to date (3.6.1), and is on disk before it is sent.
+
+A node that hears from a leader, or may have heard from one just before a restart, ignores both
+kinds of request (4.2.3; see `leases`). The exceptions are requests from that leader or from its
+chosen successor. A request with an old term is answered with the current one, which the sender
+might otherwise never learn.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ _LOST = -1
 
 
 def tick(raft: State) -> None:
-    """A tick of a node that does not lead."""
+    """Advance the election timer of a node that is not the leader."""
     raft.election_elapsed += 1
     raft.reads.expire(raft.ticks - raft.config.election_ticks_max)
     if _is_alone(raft):
@@ -38,8 +40,10 @@ def tick(raft: State) -> None:
 
 
 def rest_ticks(raft: State) -> int:
-    """See `Raft.rest_ticks`. A node whose leader is late counts each tick, so that it does not
-    call for an election at the same time as others.
+    """See `Raft.rest_ticks`.
+
+    Once the leader is overdue, a node counts ticks one by one, so that its election does not
+    coincide with another node's.
     """
     rest = 2 * raft.config.heartbeat_ticks
     is_led = raft.role is Role.FOLLOWER and raft.leader and raft.election_elapsed < rest
@@ -53,7 +57,7 @@ def _is_alone(raft: State) -> bool:
 
 
 def _is_complete(raft: State, message: Message) -> bool:
-    """Is the sender's log at least as up to date as this node's? (thesis section 3.6.1)"""
+    """Whether the sender's log is at least as up to date as ours (thesis section 3.6.1)."""
     log = raft.log
     if message.log_term != log.last_term:
         return message.log_term > log.last_term
@@ -61,8 +65,10 @@ def _is_complete(raft: State, message: Message) -> bool:
 
 
 def _may_campaign(raft: State) -> bool:
-    """A voter may; and one whose removal is not certain yet, since its log may be needed to make
-    it so (thesis section 4.2.2). It does not count its own vote then.
+    """Whether this node is a voter, or was one until a change that is not committed yet.
+
+    In the second case its log may be needed to commit that change (thesis section 4.2.2), but its
+    own vote does not count.
     """
     if raft.is_voter:
         return True
@@ -73,15 +79,15 @@ def _may_campaign(raft: State) -> bool:
 
 
 def _may_vote(raft: State) -> bool:
-    """A node that never had a membership has no past to vote from."""
+    """A node that has never seen a membership has no history to base a vote on."""
     return bool(raft.known)
 
 
-# Asking
+# Requesting votes
 
 
 def ask_before(raft: State) -> None:
-    """Ask the voters whether an election could be won."""
+    """Ask the voters whether this node could win an election."""
     if raft.role is Role.CANDIDATE:
         raft.move(Role.FOLLOWER)
     raft.set_leader("")
@@ -96,8 +102,10 @@ def ask_before(raft: State) -> None:
 
 
 def campaign(raft: State, is_sent: bool, given_up: int = 0) -> None:
-    """Begin a term as candidate; `is_sent` by the old leader, which had given up so many transfers
-    before.
+    """Start a new term as a candidate.
+
+    `is_transfer` means that the old leader asked for it. `given_up` is the number of transfers that
+    leader had aborted before.
     """
     raft.move(Role.CANDIDATE)
     raft.set_leader("")
@@ -106,7 +114,7 @@ def campaign(raft: State, is_sent: bool, given_up: int = 0) -> None:
     raft.votes = {raft.nid: True}
     if _verdict(raft) == _WON:
         _lead(raft)
-        raft.is_term_durable = False  # nobody's answer proves that the own vote is on disk
+        raft.is_term_durable = False  # no reply proves that our own vote is on disk
         return
     raft.send_after_sync += _questions(raft, MessageKind.VOTE, raft.term, is_sent, given_up)
 
@@ -134,7 +142,7 @@ def _questions(
 
 
 def _verdict(raft: State) -> int:
-    """1 won, -1 lost, 0 open: among the voters in force."""
+    """Count the current voters' answers: 1 if won, -1 if lost, 0 if undecided."""
     voters = raft.log.membership.voters
     answers = [raft.votes[member.nid] for member in voters if member.nid in raft.votes]
     granted = sum(answers)
@@ -142,7 +150,7 @@ def _verdict(raft: State) -> int:
 
 
 def _lead(raft: State) -> None:
-    """The election is won: an entry of the own term first, so that all before it can commit."""
+    """Take office and append a no-op, whose commit also commits all earlier entries."""
     raft.move(Role.LEADER)
     raft.set_leader(raft.nid)
     raft.votes = {}
@@ -158,7 +166,7 @@ def _lead(raft: State) -> None:
     raft.log.append(Entry.make(KIND_NOOP, index, raft.term, raft.clock_ms, b""))
 
 
-# Being asked
+# Handling requests and replies
 
 
 def _answer(raft: State, message: Message, kind: MessageKind, term: int, flag: bool) -> Message:
@@ -175,14 +183,14 @@ def _answer(raft: State, message: Message, kind: MessageKind, term: int, flag: b
 
 
 def on_prevote(raft: State, message: Message) -> None:
-    """Could the sender win? Answering promises nothing and changes nothing."""
+    """Tell the sender whether it would get our vote. This promises and changes nothing."""
     granted = message.term > raft.term and _may_vote(raft) and _is_complete(raft, message)
     term = message.term if granted else raft.term
     raft.send_now.append(_answer(raft, message, MessageKind.PREVOTE_REPLY, term, granted))
 
 
 def on_vote(raft: State, message: Message) -> None:
-    """Give the term's vote to the first complete candidate."""
+    """Give this term's vote to the first candidate whose log is up to date."""
     is_free = raft.vote == message.sender or (
         not raft.vote and not raft.leader and not raft.lease.forbids_vote(raft, message)
     )
@@ -200,7 +208,7 @@ def on_vote(raft: State, message: Message) -> None:
 
 
 def on_prevote_reply(raft: State, message: Message) -> None:
-    """Somebody would, or would not, vote for this node."""
+    """Count a pre-vote, and campaign if a majority is in favour."""
     if message.flag and message.term == raft.term:
         return  # granted for a term that has begun since
     _count(raft, message)
@@ -212,7 +220,7 @@ def on_prevote_reply(raft: State, message: Message) -> None:
 
 
 def on_vote_reply(raft: State, message: Message) -> None:
-    """Somebody has given its vote, or has not."""
+    """Count a vote, and become the leader if a majority is in favour."""
     _count(raft, message)
     verdict = _verdict(raft)
     if verdict == _WON:
@@ -226,7 +234,7 @@ def _count(raft: State, message: Message) -> None:
 
 
 def on_timeout_now(raft: State, message: Message) -> None:
-    """The leader sends this node into an election at once (thesis section 3.10)."""
+    """Campaign at once because the leader asks for it (thesis section 3.10)."""
     if raft.lease.forbids_campaign(raft, message):
         return
     if _may_campaign(raft) and raft.role in (Role.FOLLOWER, Role.PRE_CANDIDATE):
@@ -237,7 +245,7 @@ def on_timeout_now(raft: State, message: Message) -> None:
 
 
 def accepts_newer_term(raft: State, message: Message) -> bool:
-    """A message of a newer term: follow it there, if it is to be believed. True to go on."""
+    """Adopt a message's newer term if appropriate. Returns whether to process the message."""
     kind = message.kind
     if kind == MessageKind.PREVOTE:
         return not raft.lease.forbids_vote(raft, message)
@@ -253,7 +261,7 @@ def accepts_newer_term(raft: State, message: Message) -> bool:
 
 
 def on_older_term(raft: State, message: Message) -> None:
-    """Tell whoever asks in an old term which one it is; old answers are dropped."""
+    """Answer a request from an old term with the current term. Old replies are dropped."""
     kind = message.kind
     if kind in (MessageKind.APPEND, MessageKind.HEARTBEAT):
         answer = _answer(raft, message, MessageKind.HEARTBEAT_REPLY, raft.term, False)

@@ -1,7 +1,7 @@
-"""One entry of the log, as the rules see it.
+"""A log entry, as the Raft core sees it.
 
-The sealed record is what goes to the disk, to the peers and into the ring, byte for byte. The rules
-read its place, its term and its kind, and never look into the payload of commands.
+The same sealed record goes to the disk, the peers and the ring, byte for byte. The core reads its
+index, term and kind, and never looks at the commands inside.
 """
 
 from __future__ import annotations

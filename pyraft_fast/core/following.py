@@ -1,8 +1,8 @@
-"""Following: how a node's log becomes the leader's.
+"""The follower's half of replication.
 
-A follower takes entries only behind a place where both logs agree (thesis section 3.5), cuts what
-contradicts, and answers when its disk has them. There is one leader a term: who hears of a second
-one stops.
+A follower accepts entries only after an index at which both logs agree (thesis section 3.5). It
+truncates conflicting entries, and replies once the new ones are on disk. A node that hears of two
+leaders in one term stops.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pyraft_fast.errors import LostVote, check
 
 
 def hear_leader(raft: State, message: Message) -> None:
-    """The leader of this term speaks: follow it, and wait a whole timeout from now."""
+    """Follow the sender as this term's leader, and reset the election timer."""
     if raft.leader != message.sender or raft.role is not Role.FOLLOWER:
         if raft.leader not in ("", message.sender):
             raise _two_leaders(raft, message.sender)
@@ -25,7 +25,7 @@ def hear_leader(raft: State, message: Message) -> None:
 
 
 def on_append(raft: State, message: Message) -> None:
-    """Take entries behind a place where both logs agree."""
+    """Append the entries if our log contains the one before them; otherwise reject them."""
     hear_leader(raft, message)
     log = raft.log
     previous = message.index
@@ -65,7 +65,7 @@ def _take_entries(raft: State, message: Message) -> None:
         log.append(entry)
     if entries[-1].time_ms > raft.clock_ms:
         raft.clock_ms = entries[-1].time_ms
-    if log.membership is not membership:  # perhaps another one at the same index
+    if log.membership is not membership:  # the index may be the same, so compare objects
         raft.take_membership()
 
 
@@ -110,7 +110,7 @@ def _refuse_append(raft: State, message: Message) -> None:
 
 
 def on_heartbeat(raft: State, message: Message) -> None:
-    """The leader lives, and says what is committed of what this node holds."""
+    """Renew the promise to the leader, advance the commit index, and reply if asked to."""
     hear_leader(raft, message)
     raft.lease.promise(raft.term, message.index)
     commit = min(message.commit, raft.log.last)
@@ -134,19 +134,19 @@ def on_heartbeat(raft: State, message: Message) -> None:
 
 
 def on_read_reply(raft: State, message: Message) -> None:
-    """The leader gave, or refused, a read index: of an entry of its own term."""
+    """Handle the leader's answer to READ. A granted index is always in the leader's own term."""
     if message.flag and message.index <= raft.log.commit:
         committed.hold(raft, message.index, message.term)
     raft.reads.on_reply(message)
 
 
 def refuse_read(raft: State, message: Message) -> None:
-    """Somebody takes this node for the leader."""
+    """Refuse a READ from a node that mistakes this one for the leader."""
     raft.reads.refuse(raft, message)
 
 
 def install_snapshot(raft: State, message: Message) -> None:
-    """A whole snapshot file lies on this node's disk: go on behind it, if it is news."""
+    """Continue from a received snapshot that is now on disk, if it is ahead of our commit index."""
     log = raft.log
     index = message.index
     membership = message.membership
@@ -156,7 +156,7 @@ def install_snapshot(raft: State, message: Message) -> None:
         if message.log_term > raft.term or raft.role is not Role.FOLLOWER:
             raft.become_follower(max(raft.term, message.log_term), "")
         if log.term(index) == message.log_term:
-            raft.commit_to(index)  # the log has it all; what is in a snapshot is committed
+            raft.commit_to(index)  # we have the entries, and the snapshot proves them committed
         elif membership is not None:
             log.restart(index, message.log_term, membership)
             raft.set_snapshot(SnapshotState(index, message.log_term, membership))
@@ -167,12 +167,12 @@ def install_snapshot(raft: State, message: Message) -> None:
 
 
 def on_second_leader(raft: State, message: Message) -> None:
-    """Another leader in the term that this node leads."""
+    """Stop, because another node claims to lead the term that this node leads."""
     raise _two_leaders(raft, message.sender)
 
 
 def _two_leaders(raft: State, other: str) -> LostVote:
-    """The safety of everything is gone: different entries may have the same index and term."""
+    """Build the fatal error for two leaders: different entries may now share an index and term."""
     return LostVote(
         f"nodes {raft.leader} and {other} both lead term {raft.term}, so some node has voted for "
         "both. That happens when its files are put back from an older copy, or when it runs twice. "

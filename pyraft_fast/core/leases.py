@@ -1,26 +1,33 @@
-"""Leases: what a leader may believe without asking, because a majority has promised (thesis 6.4.1).
+"""Leases, which let a leader serve reads without asking a majority (thesis section 6.4.1).
 
-Who answers a heartbeat promises to vote for nobody else for `election_ticks_min` ticks, counted
-from when it arrived. The leader counts from when it was sent, on its own clock and for a fifth less
-(`Config.lease_ms`): so while a majority's answers are that young, no other leader can have been
-elected, and what is committed here is all that is. Clocks may drift by that fifth, not more.
+A node that answers a heartbeat promises not to vote for anyone else for `election_ticks_min` ticks
+after it arrived. The leader counts from when it *sent* the heartbeat, on its own clock, and stops
+early (`Config.lease_ms`). With the default settings and a network delay of 20 ms:
 
-What keeps that true:
+    ms        0   20  40                  216        320
+    leader    S-------A===================|             S: heartbeat sent, A: answered
+    follower      R----------------------------------|  R: received, promise begins
+                      |<- usable lease  ->|<-margin->|
 
-- The majority is that of the membership in force at the moment of use. Memberships that follow each
-  other share a node in any two majorities, those further apart need not.
-- A leader that does not vote itself holds none: a sole voter elects itself without waiting.
-- The promise is the node's, not its term's nor its leader's: news of another term do not end it.
-- What a node promised before it restarted it does not know, so it votes for nobody at first.
-- A transfer asks others to break their promise, so the lease is void from its beginning. When it is
-  given up, its messages may still be under way for any time, say towards a process that stands
-  still. Therefore a leader counts the transfers that it gave up; a heartbeat tells that number, and
-  whoever answered it does not obey what an earlier transfer has sent. The lease is valid again when
-  a majority has answered heartbeats that were sent later.
+While a majority's answers are that recent, no other leader can have been elected, so this leader
+knows every committed entry. The margin allows clocks to drift by a fifth, and no more.
 
-A lease may be shown to others (`Reads.by_lease_now`), who then need not ask. What is shown stays
-right until it ends, whatever becomes of the leader, as long as it is taken back before anything
-leaves the node that says of a later commit, a vote, a transfer or another membership.
+Five rules keep this true:
+
+- The majority is counted in the membership that is in force when the lease is used. Majorities of
+  consecutive memberships overlap, but those further apart may not.
+- A leader that is not a voter has no lease, because a sole voter elects itself without waiting.
+- The promise binds the node regardless of term and leader. Learning of a new term does not end it.
+- A restarted node does not know what it promised, so at first it votes for nobody.
+- A leadership transfer asks nodes to break their promise, so it voids the lease at once. Messages
+  of an aborted transfer may arrive arbitrarily late, for example at a paused process. The leader
+  therefore counts aborted transfers and sends the count in heartbeats. A node that has answered
+  such a heartbeat ignores earlier transfers. The lease is valid again when a majority has answered
+  heartbeats sent after the abort.
+
+A lease can be published (`Reads.by_lease_now`), so that readers need not ask the core. It then
+stays correct until it expires, whatever happens to the leader. The driver must withdraw it before
+anything leaves the node that reveals a later commit, a vote, a transfer or a new membership.
 """
 
 from __future__ import annotations
@@ -36,10 +43,11 @@ if TYPE_CHECKING:
 
 
 class Lease:
-    """Both ends of the promise: the lease of a leader, and what a follower has promised.
+    """Both sides of the promise: a leader's lease, and what a follower has promised.
 
-    heard_tick: when a leader was last heard. vote_hold: before this tick the node votes for nobody.
-    given_up: transfers that were given up in the term this node leads.
+    - `heard_tick`: when this node last heard from a leader.
+    - `vote_hold`: the tick before which it votes for nobody.
+    - `given_up`: how many transfers it has aborted in the term it leads.
     """
 
     __slots__ = ("_lease_ms", "_promised", "_valid_after_ms", "given_up", "heard_tick", "vote_hold")
@@ -49,23 +57,24 @@ class Lease:
         self.heard_tick = -config.election_ticks_min
         self.vote_hold = config.election_ticks_min
         self.given_up = 0
-        self._promised = (0, 0)  # (term, transfers given up) of the newest heartbeat
+        self._promised = (0, 0)  # (term, aborted transfers) of the newest heartbeat
         self._valid_after_ms = 0
 
     # Leading
 
     def begin(self) -> None:
-        """A term begins that this node leads."""
+        """Reset the lease for a term that this node leads."""
         self.given_up = 0
         self._valid_after_ms = 0
 
     def until_ms(self, raft: State) -> int:
-        """Up to when, by the steady clock, it is certain that nobody else leads and that all
-        committed entries are known here; 0 where it is not.
+        """When the lease expires on the steady clock, or 0 if there is none.
+
+        Until then no other node can lead, and this node knows all committed entries.
         """
         if raft.transferee or not raft.is_voter or raft.log.commit < raft.term_start:
             return 0
-        if not raft.voting_peers:  # not for ever: who stands still must not keep the time with it
+        if not raft.voting_peers:  # finite, or a stalled process would freeze the time of reads
             return raft.steady_ms + self._lease_ms
         answered = [peer.answered_ms for peer in raft.voting_peers]
         answered.append(raft.steady_ms)
@@ -73,17 +82,17 @@ class Lease:
         return since_ms + self._lease_ms if since_ms > self._valid_after_ms else 0
 
     def clock_ms(self, raft: State) -> int:
-        """The cluster time that a majority has seen, so that no later leader's can lie before it.
+        """The cluster time that a majority has seen. No later leader can be behind it.
 
-        The leader's own will not do: it may run ahead of that for as long as a lease lasts, and the
-        next leader's machine may be set to an earlier time.
+        The leader's own time would be unsafe: it can be ahead by the length of a lease, and the
+        next leader's machine may have an earlier time.
         """
         seen = [peer.clock_ms for peer in raft.voting_peers]
         seen.append(raft.clock_ms)
         return int(commit_index(seen))
 
     def give_up_transfer(self, raft: State) -> None:
-        """A transfer is over without a newer term, as far as this leader knows."""
+        """Record that a transfer ended without a new term, as far as this leader knows."""
         self.given_up += 1
         self.promise(raft.term, self.given_up)
         self._valid_after_ms = raft.steady_ms
@@ -91,12 +100,12 @@ class Lease:
     # Following
 
     def promise(self, term: int, given_up: int) -> None:
-        """A heartbeat of the leader of `term` came, which has given up so many transfers."""
+        """Record a heartbeat from the leader of `term`, which has aborted `given_up` transfers."""
         if (term, given_up) > self._promised:
             self._promised = (term, given_up)
 
     def forbids_vote(self, raft: State, message: Message) -> bool:
-        """Has this node promised not to vote for the sender of PREVOTE or VOTE now?"""
+        """Whether a promise keeps this node from granting this PREVOTE or VOTE."""
         if raft.ticks < self.vote_hold:
             return True
         if raft.role is not Role.LEADER:
@@ -104,20 +113,20 @@ class Lease:
                 return False
             if _is_own_leader(raft, message):
                 return False
-        # The leader that sent the candidate led the term before the one that is asked about.
+        # In a transfer, the leader that chose the candidate led the previous term.
         return not message.flag or (message.term - 1, message.context) < self._promised
 
     def forbids_campaign(self, raft: State, message: Message) -> bool:
-        """Is this TIMEOUT_NOW one that must not be obeyed, not even with the own vote?"""
+        """Whether to ignore this TIMEOUT_NOW, because voting for ourselves breaks a promise."""
         is_stale = (message.term, message.context) < self._promised
         return is_stale or raft.ticks < self.vote_hold
 
     def release(self, raft: State, message: Message) -> None:
-        """Forget the promise if VOTE, in a newer term, comes from whom it was made to."""
+        """Drop the promise if the leader it was made to asks for a vote in a newer term."""
         if raft.role is not Role.LEADER and _is_own_leader(raft, message):
             self.heard_tick = raft.ticks - raft.config.election_ticks_min
 
 
 def _is_own_leader(raft: State, message: Message) -> bool:
-    """Does the leader itself ask? Then it leads no more, and its lease is over."""
+    """Whether the request is from our leader, which has then stepped down and holds no lease."""
     return raft.leader == message.sender and raft.known.get(raft.leader) == message.incarnation

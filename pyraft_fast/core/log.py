@@ -1,13 +1,13 @@
-"""The log as the rules use it: a window in memory, older entries on disk, and who is a member when.
+"""The Raft log: recent entries in memory, older ones on disk, and the memberships in it.
 
-It decides what is in the log and which term stands where; it does not know how entries get here,
-nor when the disk is done (it is told). Invariants:
+This module tracks which entries the log holds and what their terms are. The caller supplies entries
+and reports when they have reached the disk. The invariants are:
 
-- indexes ascend by one, terms never fall; what is committed is never truncated;
-- every entry that was appended and is not known to be on disk (`stable`) and committed is in the
-  window, so older ones may be read from storage at any time, whatever is on its way to the disk;
-- the membership in force is the newest one in the log, so truncation takes a change back
-  (thesis section 4.1).
+- Indexes increase by one, and terms never decrease. Committed entries are never truncated.
+- An appended entry stays in the in-memory window until it is both on disk (`stable`) and committed.
+  Older entries can therefore be read from storage even while writes are pending.
+- The newest membership in the log is in force, so truncation can undo a change (thesis section
+  4.1).
 """
 
 from __future__ import annotations
@@ -31,17 +31,18 @@ UNKNOWN: Final = -1  # the term of an entry this node no longer has
 
 
 class Storage(Protocol):
-    """Where entries that left the window are read."""
+    """The source of entries that have left the in-memory window."""
 
     def read(self, lo: int, hi: int, bytes_max: int, /) -> Sequence[Entry]:
-        """Entries from `lo`, before `hi`: at least one, then as many as `bytes_max` allows; none
-        where `lo` is not there any more.
+        """Read entries in [lo, hi): at least one, and then as many as fit in `bytes_max`.
+
+        Returns none if `lo` is no longer stored.
         """
         ...
 
 
 class _Job:
-    """Entries handed to the disk: when done, the log is on disk up to `proves`."""
+    """A pending disk write. Once it completes, the log is on disk up to index `proves`."""
 
     __slots__ = ("index", "proves", "term")
 
@@ -54,9 +55,9 @@ class _Job:
 class RaftLog:
     """The log of one node.
 
-    On `storage` lie entries `first`..`last` (none where `last < first`); `last_term` is the term of
-    entry `last`, or of what was right before the log. `snapshot` is (index, term) of the newest
-    snapshot on disk, (0, 0) for none. `configs` are the membership entries on storage.
+    `storage` holds the entries `first` to `last`, or none if `last < first`. `last_term` is the
+    term of entry `last`, even if the log is empty. `snapshot` is the (index, term) of the newest
+    snapshot on disk, or (0, 0). `configs` are the stored membership entries.
     """
 
     __slots__ = (
@@ -105,13 +106,13 @@ class RaftLog:
             self.base_term = last_term
         else:
             self.base_term = snapshot_term if first - 1 == snapshot_index else UNKNOWN
-        self._run_starts: list[int] = [last]  # where terms begin, as far as known
+        self._run_starts: list[int] = [last]  # the first known index of each term
         self._run_terms: list[int] = [last_term]
         self._window: list[Entry] = []
         self._window_first = last + 1
-        self._ends: list[int] = []  # bytes appended up to each entry of the window
-        self._dropped_bytes = 0  # the same for the entry before the window
-        self._handed = last  # handed to the disk up to here
+        self._ends: list[int] = []  # running total of bytes at each entry of the window
+        self._dropped_bytes = 0  # that total just before the window
+        self._handed = last  # the last index handed to the disk
         self._jobs: deque[_Job] = deque()
         self.configs: list[tuple[int, Membership]] = [
             (entry.index, Membership.decode(entry.payload))
@@ -124,7 +125,7 @@ class RaftLog:
     # Members
 
     def found(self, membership: Membership) -> None:
-        """Put the snapshot's membership under those of the log. Once, before all else."""
+        """Insert the snapshot's membership before those in the log. Call this first, and once."""
         self.configs.insert(0, (self.commit, membership))
         self._take_newest_config()
 
@@ -142,7 +143,7 @@ class RaftLog:
     def _take_newest_config(self) -> None:
         self.config_index, self.membership = self.configs[-1]
 
-    # Looking
+    # Reading
 
     def term(self, index: int) -> int:
         """The term of entry `index`, or UNKNOWN where this node no longer has or never had it."""
@@ -161,15 +162,15 @@ class RaftLog:
         if not found:
             return UNKNOWN
         term = found[0].term
-        if term == self._run_terms[0]:  # terms never fall: so it is the same all the way
+        if term == self._run_terms[0]:  # terms never decrease, so all entries between have it
             self._run_starts[0] = index
         return term
 
     def find_agreement(self, index: int, term: int, floor: int) -> int:
-        """The highest place, at most `index`, whose entry has at most `term`; at least `floor`.
+        """The highest index up to `index` whose term is at most `term`, but at least `floor`.
 
-        Above it no entry can be one of a log that has `term` at `index`: a whole term is skipped
-        in one step instead of one entry (Raft paper, section 5.3).
+        Later entries cannot match a log that has `term` at `index`, so whole terms are skipped in
+        one step (Raft paper, section 5.3). `replication._on_rejection` has an example.
         """
         index = min(index, self.last)
         while index > floor and index >= self._run_starts[0]:
@@ -191,9 +192,9 @@ class RaftLog:
         return low
 
     def read(self, lo: int, hi: int, bytes_max: int) -> Sequence[Entry]:
-        """Entries from `lo`, before `hi`: at least one, then as many as `bytes_max` allows.
+        """Read entries in [lo, hi): at least one, and then as many as fit in `bytes_max`.
 
-        Empty where `lo` is not in the log. Reads the disk for what has left the window.
+        Returns none if `lo` is not in the log. Entries that have left the window come from disk.
         """
         if lo > self.last or lo < self.first:
             return []
@@ -206,22 +207,22 @@ class RaftLog:
         return self._window[place : max(place + 1, min(upto, hi - self._window_first))]
 
     def newest_time_ms(self) -> int:
-        """The cluster's time in the last entry; 0 where there is none."""
+        """The cluster time of the last entry, or 0 if the log is empty."""
         newest = self.read(self.last, self.last + 1, 1)
         return newest[0].time_ms if newest else 0
 
     def uncommitted_bytes(self) -> int:
-        """Size of the entries that were appended in this life and are not committed."""
+        """The size of the uncommitted entries that were appended since this process started."""
         ends = self._ends
         if not ends:
             return 0
         place = self.commit - self._window_first
         return ends[-1] - (ends[place] if place >= 0 else self._dropped_bytes)
 
-    # Changing
+    # Writing
 
     def append(self, entry: Entry) -> None:
-        """One new entry behind the last."""
+        """Append one entry."""
         if entry.index != self.last + 1:
             raise broken("no gap in the log", entry, self.last)
         term = entry.term
@@ -236,7 +237,7 @@ class RaftLog:
             self._append_config(entry)
 
     def _begin_run(self, index: int, term: int) -> None:
-        if self.last < self.first:  # what stood there was before the log
+        if self.last < self.first:  # the recorded run lies before the log
             del self._run_starts[:], self._run_terms[:]
         self._run_starts.append(index)
         self._run_terms.append(term)
@@ -249,7 +250,7 @@ class RaftLog:
         self._take_newest_config()
 
     def truncate(self, last: int) -> None:
-        """Forget everything behind `last`; a membership in there is taken back."""
+        """Drop all entries after `last`, undoing any membership change among them."""
         check(self.commit <= last < self.last, "committed entries stay", last, self.commit)
         term = self.term(last)
         check(term != UNKNOWN, "the log ends with a known term", last, self.first)
@@ -275,7 +276,7 @@ class RaftLog:
         self._take_newest_config()
 
     def restart(self, index: int, term: int, membership: Membership) -> None:
-        """Forget all entries: the log goes on behind a snapshot at `index`."""
+        """Drop all entries, and continue after a snapshot at `index`."""
         check(index > self.commit, "a snapshot goes forward", index, self.commit)
         self.first = index + 1
         self.last = self.stable = self.commit = self._handed = index
@@ -291,7 +292,7 @@ class RaftLog:
         self._take_newest_config()
 
     def compact(self, index: int) -> None:
-        """Entries up to `index` are gone from storage, or soon will be: a snapshot has them."""
+        """Forget the entries up to `index`. A snapshot covers them, so storage may delete them."""
         if index < self.first:
             return
         check(index <= min(self.commit, self.stable), "only what is safe is forgotten", index)
@@ -306,9 +307,10 @@ class RaftLog:
             del self.configs[0]
 
     def release(self, index: int) -> bool:
-        """Let go of the entries up to `index` that can be read from storage, if they take much.
+        """Evict entries up to `index` from memory if that frees enough.
 
-        The last one stays. Whether any went.
+        Returns whether it did. Only entries that can be read back from storage are evicted, and
+        never the last one.
         """
         count = min(index, self.stable, self.commit, self.last - 1) + 1 - self._window_first
         if count <= 0 or self._ends[count - 1] - self._dropped_bytes < LOG_RELEASED_BYTES_MIN:
@@ -317,7 +319,7 @@ class RaftLog:
         return True
 
     def _drop(self, count: int) -> None:
-        """Drop the oldest `count` entries of the window, as many as there are."""
+        """Drop up to `count` of the oldest entries from the window."""
         count = min(count, len(self._window))
         if count > 0:
             self._dropped_bytes = self._ends[count - 1]
@@ -327,7 +329,7 @@ class RaftLog:
     # The disk
 
     def hand_out(self) -> Sequence[Entry]:
-        """Entries not yet handed to the disk; `persisted` tells when they are there."""
+        """Return the entries that still need writing. Call `persisted` when they are on disk."""
         if self._handed == self.last:
             return ()
         entries = self._window[self._handed + 1 - self._window_first :]
@@ -336,11 +338,11 @@ class RaftLog:
         return entries
 
     def persisted(self, index: int, term: int) -> bool:
-        """The disk has what was handed out up to (index, term), and all before it.
+        """Record that the write ending at (index, term) and all earlier ones are on disk.
 
-        Jobs are reported in order. What was truncated meanwhile proves nothing, even if the same
-        entry has come back since: the disk may yet write what stood between. True when `stable`
-        has moved.
+        Writes are reported in order. An entry that was truncated in the meantime does not count,
+        even if it has been appended again, because a pending write may still overwrite it. Returns
+        whether `stable` advanced.
         """
         jobs = self._jobs
         if not any(job.index == index and job.term == term for job in jobs):
@@ -359,7 +361,7 @@ class RaftLog:
         return self.stable > before
 
     def _trim(self) -> None:
-        """Leave three quarters of the bound in the window, and what is not on disk or committed."""
+        """Shrink the window to 3/4 of its limits, keeping unstable and uncommitted entries."""
         bound = self._ends[-1] - self._bytes_max * 3 // 4
         count = max(
             bisect_right(self._ends, bound), len(self._ends) - LOG_CACHE_ENTRIES_MAX * 3 // 4

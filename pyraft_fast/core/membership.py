@@ -1,16 +1,19 @@
-"""Who belongs to the cluster: a value that is in the log and in snapshots, and nowhere else.
+"""The cluster's membership, an immutable value stored only in the log and in snapshots.
 
-A membership is in force on a node as soon as its entry is in that node's log, committed or not,
-and no longer when the entry is truncated (thesis section 4.1). Every change made here adds or
-removes at most one voter, so any majority of the old voters meets any majority of the new ones.
+A membership is in force on a node as soon as its entry is in that node's log, committed or not, and
+is undone if the entry is truncated (thesis section 4.1). Each change adds or removes at most one
+voter, so every majority of the old voters overlaps every majority of the new ones.
 
-A node is its incarnation, a number drawn when its files are made. A name (`nid`) may come back on
-new, empty disks; it is then another node, which must not vote for what the old one promised. So it
-returns as a learner, and the old incarnation goes to `removed`, from where nothing returns while it
-is there (the newest TOMBSTONES_MAX are).
+A node is identified by its incarnation, a random number chosen when its files are created. If a
+name (`nid`) returns with an empty disk, it is a different node that cannot keep the old one's
+promises. It rejoins as a learner, and the old incarnation is added to `removed`. That list keeps
+the last TOMBSTONES_MAX removed incarnations out of the cluster.
 
-Roles: "voter" counts in majorities; "learner" gets the log, and a vote once it has caught up;
-"observer" gets the log and stays without a vote until it is promoted by hand.
+There are three roles:
+
+- A voter counts towards majorities.
+- A learner receives the log, and becomes a voter once it has caught up.
+- An observer receives the log, and has no vote unless it is promoted manually.
 """
 
 from __future__ import annotations
@@ -37,17 +40,16 @@ class Member(NamedTuple):
 
     @property
     def is_voter(self) -> bool:
-        """Does it count in majorities?"""
+        """Whether the member counts towards majorities."""
         return self.role == VOTER
 
 
 class Membership(NamedTuple):
     """The members of cluster `cluster`, sorted by nid.
 
-    `removed` holds the incarnations that may not return, newest last, at most TOMBSTONES_MAX: the
-    oldest is forgotten for one too many.
-    `bootstrap` tells how many voters the founders asked for, until a majority of so many has voted;
-    from that change on it is 0, and no later one asks again.
+    `removed` holds the last TOMBSTONES_MAX incarnations that may not return, oldest first.
+    `bootstrap` is the number of voters that the cluster was created for. It drops to 0 for good
+    once a majority of that number are voters.
     """
 
     cluster: int
@@ -67,11 +69,11 @@ class Membership(NamedTuple):
 
     @property
     def is_complete(self) -> bool:
-        """Has a majority of what the founders asked for voted, now or at some time before?
+        """Whether a majority of the intended voters has ever been present.
 
-        A cluster founded for three must not acknowledge writes while one disk alone holds them. It
-        may be made smaller on purpose, then or later. Who lost its files before it voted counts for
-        nothing.
+        A cluster created for three nodes must not acknowledge writes that only one disk holds. It
+        can still be shrunk deliberately, at any time. A node that lost its files before it became a
+        voter does not count.
         """
         return len(self.voters) > self.bootstrap // 2
 
@@ -83,9 +85,9 @@ class Membership(NamedTuple):
         return None
 
     def with_added(self, nid: str, addr: str, incarnation: int, role: str = LEARNER) -> Membership:
-        """A new learner, or observer.
+        """Add a learner or an observer.
 
-        Raises MembershipError when name or incarnation cannot be taken.
+        Raises MembershipError if its name or incarnation is not available.
         """
         if self.get(nid) is not None:
             raise MembershipError(f"a node {nid} is a member already; ids must differ")
@@ -97,9 +99,9 @@ class Membership(NamedTuple):
     def with_rejoined(
         self, nid: str, addr: str, incarnation: int, role: str = LEARNER
     ) -> Membership:
-        """Member `nid` came back on empty disks: it is a learner now, its old self is removed.
+        """Replace member `nid`, which has returned with an empty disk, by a new learner.
 
-        An observer stays one. Raises MembershipError.
+        An observer remains an observer. Raises MembershipError.
         """
         old = self._member(nid)
         if old.role == OBSERVER:
@@ -108,17 +110,17 @@ class Membership(NamedTuple):
         return self._without(old, f"node {nid}")._with(Member(nid, addr, incarnation, role))
 
     def with_removed(self, nid: str) -> Membership:
-        """Member `nid` leaves for ever. Raises MembershipError for the last voter.
+        """Remove member `nid` permanently. Raises MembershipError for the last voter.
 
-        While the founders' majority is awaited, one node fewer is asked for: whoever removes it
-        does not expect it any more.
+        During bootstrap this also lowers the number of intended voters, since the operator no
+        longer expects the node.
         """
         left = self._without(self._member(nid), f"node {nid}")
         left = left._replace(bootstrap=max(left.bootstrap - 1, 0))
         return left._replace(bootstrap=0) if left.is_complete else left
 
     def with_role(self, nid: str, role: str) -> Membership:
-        """Member `nid` gets another role. Raises MembershipError for the last voter."""
+        """Change the role of member `nid`. Raises MembershipError for the last voter."""
         check(role in ROLES, "a role", role)
         old = self._member(nid)
         if old.is_voter and role != VOTER and len(self.voters) == 1:
@@ -126,21 +128,18 @@ class Membership(NamedTuple):
         return self._with(old._replace(role=role))
 
     def with_address(self, nid: str, addr: str) -> Membership:
-        """Member `nid` is reached elsewhere. Raises MembershipError."""
+        """Change the address of member `nid`. Raises MembershipError."""
         return self._with(self._member(nid)._replace(addr=addr))
 
     def check_follows(self, old: Membership) -> None:
-        """Hold the rule on the receiving side: at most one voter came or went since `old`.
-
-        Raises InvariantError.
-        """
+        """Raise InvariantError if more than one voter has joined or left since `old`."""
         before = {(member.nid, member.incarnation) for member in old.voters}
         after = {(member.nid, member.incarnation) for member in self.voters}
         check(not before or len(before ^ after) <= 1, "one voter changes at a time", old, self)
         check(old.cluster in (0, self.cluster), "a cluster keeps its id", old, self)
 
     def encode(self) -> bytes:
-        """The payload of a membership entry, and what snapshots hold."""
+        """Serialize the membership for a log entry or a snapshot."""
         members = [[m.nid, m.addr, m.incarnation, m.role] for m in self.members]
         return bytes(packb([self.cluster, members, list(self.removed), self.bootstrap]))
 

@@ -1,28 +1,28 @@
-"""What nodes say to each other: one flat class, one number per kind.
+"""Messages between nodes: one flat class, with a number for each kind.
 
-Fields by kind (what is not named is 0 and means nothing). Every message carries the sender's term
-and the latest cluster time it has seen (`clock_ms`), and names both incarnations, for a name alone
-proves nothing. `sender` and `incarnation` come from the link, never from the message's own bytes.
+Every message carries the sender's term, the latest cluster time it has seen (`clock_ms`), and both
+nodes' incarnations, since a name alone does not identify a node. `sender` and `incarnation` come
+from the connection, never from the message's bytes. Fields not listed here are 0.
 
-    APPEND           index, log_term: the entry before `entries`; commit
-    APPEND_REPLY     flag: accepted. Then index: the log agrees up to there; hint: 1 to be told of
-                     each commit at once. Else index: the place refused; hint, log_term: a place at
-                     or before which the logs may agree
-    HEARTBEAT        commit: not above what the receiver is known to hold; flag: answer this;
-                     context: the newest read round; hint: the leader's steady clock, in ms;
-                     index: how many transfers it has given up in this term
-    HEARTBEAT_REPLY  context, hint: as asked; index: the sender's last entry
-    PREVOTE          term: the one the sender would begin; index, log_term: its last entry
-    PREVOTE_REPLY    flag: granted, then term is the one asked about
-    VOTE             index, log_term: the sender's last entry; flag: the leader asked for this,
-                     then context: as in its TIMEOUT_NOW
+    APPEND           index, log_term: the entry before `entries`; commit: the leader's
+    APPEND_REPLY     flag: accepted
+                     if so, index: the logs match up to here; hint: 1 to hear of commits at once
+                     if not, index: the rejected one; hint, log_term: the last possible match
+    HEARTBEAT        commit: capped at what the receiver is known to hold; flag: reply wanted;
+                     context: the newest read round; hint: the leader's steady clock in ms;
+                     index: transfers aborted in this term
+    HEARTBEAT_REPLY  context, hint: echoed; index: the sender's last entry
+    PREVOTE          term: the one the sender would start; index, log_term: its last entry
+    PREVOTE_REPLY    flag: granted, in which case term is the requested one
+    VOTE             index, log_term: the sender's last entry; flag: part of a transfer,
+                     in which case context is that of the TIMEOUT_NOW
     VOTE_REPLY       flag: granted
-    READ             context: the sender's own number for a bundle of reads; flag: a lease will do
-    READ_REPLY       flag: granted, then index: apply up to there first; context: as asked
-    SNAPSHOT         never on the wire: a node's driver says it has a whole snapshot file on disk.
-                     index, log_term: where it stands; membership, clock_ms: what it says
-    TIMEOUT_NOW      begin an election at once; context: how many transfers were given up before
-    REMOVED          the receiver was voted out of the cluster
+    READ             context: the sender's id for a bundle of reads; flag: a lease is enough
+    READ_REPLY       flag: granted; index: apply up to here before reading; context: echoed
+    SNAPSHOT         local only: the driver has a complete snapshot file on disk
+                     index, log_term, membership, clock_ms: those of the snapshot
+    TIMEOUT_NOW      campaign at once; context: transfers aborted before this one
+    REMOVED          the receiver has been removed from the cluster
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ __all__ = ["REPLIES", "Message", "MessageKind", "without_outdone"]
 
 
 class MessageKind(IntEnum):
-    """What a message is; the number is on the wire."""
+    """The kind of a message. These numbers are part of the wire format."""
 
     APPEND = 1
     APPEND_REPLY = 2
@@ -69,10 +69,10 @@ _wire.know(kind for kind in MessageKind if kind is not MessageKind.SNAPSHOT)
 
 
 def without_outdone(messages: Sequence[Message]) -> Sequence[Message]:
-    """Drop answers to a leader that a later one outdoes: its log agrees further.
+    """Drop append acknowledgements that the next one supersedes.
 
-    An example: a follower takes the entries 5, 6 and 7 in one write. "Up to 7" is all there is to
-    say, and the leader counts once instead of three times.
+    If a follower stores entries 5, 6 and 7 in one write, it only needs to acknowledge 7. The leader
+    then recomputes its commit index once instead of three times.
     """
     if len(messages) == 1:
         return messages

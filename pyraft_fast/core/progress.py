@@ -1,11 +1,10 @@
-"""What a leader knows of one peer, and how much more it may be sent.
+"""What a leader knows about one peer, and how much more it may send to it.
 
-    PROBE      where the logs agree is not known, or the peer does not answer: one message, then
-               silence until it answers
-    REPLICATE  it follows: messages are sent ahead of answers, up to a number and a size
-    SNAPSHOT   it needs entries this node no longer has: heartbeats only, until a snapshot arrived
+    PROBE      the matching index is unknown, or the peer is silent: send one message and wait
+    REPLICATE  the peer keeps up: pipeline messages, up to a limit on count and size
+    SNAPSHOT   the peer needs compacted entries: send only heartbeats until it has a snapshot
 
-A peer that is dead costs one message and heartbeats; nothing is queued for it.
+A dead peer costs one message plus heartbeats. Nothing is queued for it.
 """
 
 from __future__ import annotations
@@ -33,12 +32,16 @@ MOVES: Final = frozenset(
 class Progress:
     """One peer, as its leader sees it.
 
-    match: its log agrees up to here, on its disk. next: what is sent next. heard_tick: when it was
-    heard of last. read_round: the newest read round it confirmed. answered_ms: when the newest
-    heartbeat it answered was sent, by the leader's steady clock. clock_ms: the cluster time it had
-    seen by then. commit_sent: the commit index it was told. awaits: up to where its clients wait to
-    hear that entries are committed. attends: they wait for other nodes' entries, too. round_end,
-    round_tick: the catch-up round of a learner (thesis section 4.2.1).
+    - `match`: the peer has our log on disk up to this index.
+    - `next`: the next index to send.
+    - `heard_tick`: when we last heard from it.
+    - `read_round`: the newest read round that it confirmed.
+    - `answered_ms`: when we sent the newest heartbeat that it answered, on our steady clock.
+    - `clock_ms`: the cluster time it had seen at that point.
+    - `commit_sent`: the last commit index that we sent it.
+    - `awaits`: the highest index whose commit its clients are waiting for.
+    - `attends`: its clients also wait for other nodes' entries.
+    - `round_end`, `round_tick`: a learner's catch-up round (thesis section 4.2.1).
     """
 
     __slots__ = (
@@ -71,8 +74,8 @@ class Progress:
         self.match = 0
         self.next = next_index
         self.state = PROBE
-        self.is_paused = False  # in PROBE: an answer is awaited
-        self.must_check = False  # in REPLICATE: something sent may be lost
+        self.is_paused = False  # in PROBE: waiting for a reply
+        self.must_check = False  # in REPLICATE: a message may have been lost
         self.stalled_at = -1  # `match` at the last heartbeat it answered
         self.heard_tick = tick
         self.read_round = 0
@@ -88,11 +91,11 @@ class Progress:
 
     @property
     def inflight(self) -> int:
-        """Messages with entries that are not answered."""
+        """The number of unacknowledged messages that carry entries."""
         return len(self._inflight)
 
     def move(self, state: str) -> None:
-        """Change state; in each of them nothing is in flight at first."""
+        """Enter `state`, with nothing in flight."""
         check((self.state, state) in MOVES, "a peer's legal move", self.nid, self.state, state)
         self.state = state
         self.is_paused = False
@@ -105,13 +108,13 @@ class Progress:
             self.next = max(self.next, self.match + 1)
 
     def sent(self, last: int, size: int) -> None:
-        """A message with entries up to `last`, `size` bytes of them, is on its way."""
+        """Record that `size` bytes of entries were sent, ending at index `last`."""
         self._inflight.append((last, size))
         self.inflight_bytes += size
         self.next = last + 1
 
     def accepted(self, index: int) -> None:
-        """Its log agrees up to `index`: messages up to there are answered."""
+        """Record that the peer's log matches up to `index`, and free that part of the window."""
         self.match = index
         if self.next <= index:
             self.next = index + 1

@@ -1,15 +1,19 @@
-"""The rules of one node: messages, ticks and proposals in, effects out.
+"""The Raft core of one node: messages, ticks and proposals go in, and work comes out.
 
 This is Raft as in Ongaro's thesis ("Consensus: Bridging Theory and Practice", 2014), with PreVote
-(9.6), leadership transfer (3.10), one-at-a-time membership changes with learners (4.1, 4.2) and
-reads by ReadIndex and by lease (6.4). It decides what is committed and who leads. It knows no
-socket, file, clock or die: time is counted in ticks, dice are handed in, and everything to be done
-is returned by `take()`. What a message does lies in one small function, found by (role, kind) in a
-table.
+(9.6), leadership transfer (3.10), single-node membership changes with learners (4.1, 4.2), and
+ReadIndex and lease reads (6.4). It decides who leads and what is committed.
 
-Invariants, checked here and at every border: at most one leader in a term; a term never falls; a
-vote is never changed within a term; a committed entry is never truncated; roles move only along
-LEGAL. A broken one raises InvariantError, and the process must stop.
+The core does no I/O. Time is counted in ticks, the random generator is passed in, and `take()`
+returns everything that needs doing. A table maps (role, message kind) to a small handler.
+
+These invariants are checked here and at every boundary. A violation raises, and the process must
+stop:
+
+- A term has at most one leader, and terms never decrease.
+- A vote never changes within a term.
+- A committed entry is never truncated.
+- Roles change only as listed in LEGAL.
 """
 
 from __future__ import annotations
@@ -35,7 +39,7 @@ Handler = Callable[[State, Message], None]
 
 
 def _ignore(raft: State, message: Message) -> None:
-    """A late answer to something this node has given up."""
+    """Drop a late reply to a request that no longer matters."""
 
 
 _ALWAYS: Final[dict[MessageKind, Handler]] = {
@@ -75,16 +79,16 @@ TABLE: Final[dict[Role, list[Handler]]] = {
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Raft(State):
-    """One node's consensus.
+    """One node's consensus state machine.
 
-    `membership` is that of the snapshot the log begins behind (empty if none); membership entries
-    in the log come on top. `clock_ms` is the cluster time in that snapshot.
+    `membership` and `clock_ms` come from the snapshot that the log starts after. Without a snapshot
+    the membership is empty. Membership entries in the log override it.
 
-    The driver may read: role, term, leader, membership, committed_membership, log (commit, first,
-    last, stable, read), progress, ticks, clock_ms, hard, is_leader, accepts.
+    The driver may read role, term, leader, membership, committed_membership, log (commit, first,
+    last, stable, read), progress, ticks, clock_ms, hard, is_leader and accepts.
 
-    The driver sets `steady_ms` before it hands in inputs and before `take()`: milliseconds of a
-    clock that never jumps back and goes on while the machine sleeps. Only leases use it.
+    The driver sets `steady_ms` before it passes in inputs and before `take()`. That clock must
+    never go backwards and must keep running while the machine sleeps. Only leases use it.
     """
 
     __slots__ = ("_membership_told", "_soft", "table")
@@ -109,15 +113,15 @@ class Raft(State):
     # Inputs
 
     def tick(self, now_ms: int) -> None:
-        """One tick of time has passed; `now_ms` is the cluster's time as far as this node knows.
+        """Advance by one tick. `now_ms` is this node's estimate of the cluster time.
 
-        After a stall, do not make up for ticks that were missed: messages wait to be read first.
+        After a stall, do not replay the missed ticks: waiting messages must be read first.
         """
         self.ticks += 1
         if self.role is Role.LEADER:
             if now_ms > self.clock_ms:
                 self.clock_ms = now_ms
-            elif now_ms < self.clock_ms:  # it is behind: at half speed, so that the two meet again
+            elif now_ms < self.clock_ms:  # run at half speed until the local clock catches up
                 self.clock_ms += self.config.tick_ms // 2
             replication.tick(self)
             transfer.tick(self)
@@ -126,9 +130,9 @@ class Raft(State):
             election.tick(self)
 
     def rest_ticks(self) -> int:
-        """How many ticks may pass at once now, since none before the last of them does anything.
+        """How many ticks the driver may deliver at once, because only the last has any effect.
 
-        An example: all members have all entries, and know that they are committed. Then a leader
+        For example, once all members have all entries and know that they are committed, the leader
         has nothing to do until its next heartbeat.
         """
         if self.role is Role.LEADER:
@@ -136,12 +140,12 @@ class Raft(State):
         return election.rest_ticks(self)
 
     def hear_time(self, now_ms: int) -> None:
-        """It is at least so late, by the cluster's clock."""
+        """Advance the cluster time to at least `now_ms`."""
         if now_ms > self.clock_ms:
             self.clock_ms = now_ms
 
     def step(self, message: Message) -> None:
-        """A message from another node, or SNAPSHOT from this node's own driver."""
+        """Process a message from another node, or a SNAPSHOT from this node's driver."""
         kind, term = message.kind, message.term
         if self.role is Role.REMOVED:
             return
@@ -149,7 +153,7 @@ class Raft(State):
             following.install_snapshot(self, message)
             return
         if message.to_incarnation not in (0, self.incarnation):
-            return  # meant for another node of this name
+            return  # meant for another incarnation of this node
         if self.known.get(message.sender) != message.incarnation and not self._admits(message):
             return
         if message.clock_ms > self.clock_ms:
@@ -164,11 +168,12 @@ class Raft(State):
             self.table[kind](self, message)
 
     def _admits(self, message: Message) -> bool:
-        """May a node that is not in the membership in force say this?
+        """Whether to process this message from a node outside the current membership.
 
-        It may ask, since it may be in a newer membership than this node's (thesis section 4.2.3).
-        Its answers do not count, unless it is about to leave: they would be taken for those of a
-        member of the same name. One that was removed for certain is told so, and not listened to.
+        Requests are accepted, because the sender may be in a newer membership (thesis section
+        4.2.3). Replies are not, because they could be mistaken for those of a member with the same
+        name; the exception is a member that is on its way out. A node whose removal is committed is
+        told so and ignored.
         """
         if message.incarnation in self.log.committed_membership().removed:
             if message.kind != MessageKind.REMOVED:
@@ -188,8 +193,10 @@ class Raft(State):
         batch: int,
         now_ms: int,
     ) -> bool:
-        """Append an entry with these header fields. False when this node takes no proposals:
-        then nothing happened, and `accepts` tells when to try again.
+        """Append an entry with these header fields.
+
+        Returns False, and appends nothing, if this node is not accepting proposals. `accepts` tells
+        when to try again.
         """
         if self.role is not Role.LEADER or self.transferee or self._is_full:
             return False
@@ -209,55 +216,55 @@ class Raft(State):
         return True
 
     def propose_change(self, op: str, nid: str, addr: str, incarnation: int, now_ms: int) -> int:
-        """Change the membership; returns the index whose commit makes it certain.
+        """Propose a membership change, and return the index whose commit makes it final.
 
-        `op` is one of add (a learner), remove, promote, demote, address, rejoin (same name, new
-        incarnation). What is so already changes nothing. Raises MembershipError when the change is
-        refused as it stands, TryAgain when it is not possible now.
+        `op` is add (as a learner), observe, remove, promote, demote, address or rejoin (same name,
+        new incarnation). A change that is already in effect appends nothing. Raises MembershipError
+        if the change is invalid, and TryAgain if it is not possible right now.
         """
         if now_ms > self.clock_ms:
             self.clock_ms = now_ms
         return change.propose(self, op, nid, addr, incarnation)
 
     def read(self, context: int, by_lease: bool = False) -> None:
-        """Ask for a read index: `context` comes back in Work.reads or Work.failed_reads.
+        """Request a read index. `context` comes back in Work.reads or Work.failed_reads.
 
-        `by_lease`: where the leader holds a lease it need not ask a majority first. That is as
-        good as long as clocks keep to their bound; see `leases`.
+        With `by_lease`, a leader that holds a lease does not ask a majority first. That is equally
+        safe while clock drift stays within bounds; see `leases`.
         """
         (self.reads.by_lease if by_lease else self.reads.waiting).append(("", 0, context))
 
     def transfer(self, nid: str | None) -> None:
-        """Give the leadership to voter `nid`, or to the most caught-up one for None or "".
+        """Transfer leadership to voter `nid`, or to the best successor if it is None or "".
 
-        Proposals are refused meanwhile; given up after an election timeout. Raises
-        MembershipError when `nid` cannot lead, TryAgain when this node cannot transfer now.
+        Proposals are refused during the transfer, which is aborted after an election timeout.
+        Raises MembershipError if `nid` cannot lead, and TryAgain if no transfer is possible now.
         """
         transfer.start(self, nid or "")
 
     def persisted(self, index: int, term: int) -> None:
-        """The disk has the entries of a Work that ended with (index, term), and all before."""
+        """Report that the Work ending at (index, term) and all earlier ones are on disk."""
         if self.log.persisted(index, term) and self.role is Role.LEADER:
             replication.on_own_disk(self)
 
     def compact(self, index: int) -> None:
-        """Entries up to `index` are in a snapshot on disk and may be forgotten, as far as safe."""
+        """Forget the entries up to `index`, which a snapshot covers, as far as that is safe."""
         self.log.compact(min(index, self.log.commit, self.log.stable))
 
     def snapshot_sent(self, nid: str, ok: bool) -> None:
-        """The snapshot that Work.wants_snapshot asked for has arrived at `nid`, or will not."""
+        """Report whether the snapshot requested by Work.wants_snapshot has reached `nid`."""
         peer = self.progress.get(nid)
         if peer is not None and peer.state == SNAPSHOT:
             replication.end_snapshot(self, peer, ok)
 
     def unreachable(self, nid: str) -> None:
-        """Messages to `nid` were lost: its link broke, or its queue was full."""
+        """Report that messages to `nid` were lost, to a broken link or a full queue."""
         peer = self.progress.get(nid)
         if peer is not None:
             replication.on_lost_messages(peer)
 
     def forgot(self, nid: str) -> None:
-        """Node `nid` turned out to have files older than what it has acknowledged."""
+        """Report that the files of node `nid` are older than what it has acknowledged."""
         peer = self.progress.get(nid)
         if peer is not None:
             replication.forget(peer)
@@ -265,7 +272,7 @@ class Raft(State):
     # Output
 
     def take(self) -> Work:
-        """Everything to be done since the last call. See `work` for the driver's duties."""
+        """Return the work accumulated since the last call. See `work` for the driver's duties."""
         if self.role is Role.LEADER:
             replication.replicate(self)
         elif self.reads.waiting or self.reads.by_lease:
@@ -307,13 +314,13 @@ class Raft(State):
             return Role.CANDIDATE
         if self.role is not Role.FOLLOWER or self.is_voter:
             return self.role
-        log = self.log  # who is to leave is what it was until that is certain
+        log = self.log  # a leaving node keeps its role until the removal is committed
         me = log.membership.get(self.nid) or log.committed_membership().get(self.nid)
         if me is None or me.incarnation != self.incarnation:
             return Role.JOINING
         return Role.FOLLOWER if me.is_voter else Role.LEARNER
 
-    # Of State
+    # Overrides of State
 
     def move(self, role: Role) -> None:
         super().move(role)

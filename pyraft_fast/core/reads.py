@@ -1,14 +1,13 @@
-"""Reads by ReadIndex (thesis section 6.4): linearizable, on any node, without touching the log.
+"""Linearizable reads on any node, without log entries (ReadIndex, thesis section 6.4).
 
-A leader notes its commit index, asks a majority whether it still leads, and when it does, whoever
-has applied that index may answer. All reads that wait share such a round; several rounds may be
-under way, and an answer to a later one confirms the earlier ones. The index counts only once an
-entry of the leader's own term is committed: before, it may not know what its predecessors did.
+The leader notes its commit index and asks a majority whether it still leads. If so, any node that
+has applied that index may answer the read. All waiting reads share one such round. Several rounds
+may be in flight, and confirming one confirms all earlier ones. A new leader must first commit an
+entry of its own term, because until then it may not know what its predecessors committed.
 
-A read that may be answered by lease needs no round while the leader holds one (see `leases`), and
-else shares one with the others. Other nodes bundle their reads and ask the leader. Whoever cannot
-learn an index says so: no read is ever answered by a leader that was deposed, and none is
-forgotten.
+A lease read skips the round while the leader holds a lease (see `leases`). Followers bundle their
+reads and ask the leader. A read that cannot get an index is reported as failed, so no read is
+forgotten and none is answered by a deposed leader.
 """
 
 from __future__ import annotations
@@ -23,12 +22,13 @@ from pyraft_fast.core.work import ReadState, Role
 if TYPE_CHECKING:
     from pyraft_fast.core.state import State
 
-ROUNDS_MAX: Final = 4  # under way at once; further reads gather for the next
+ROUNDS_MAX: Final = 4  # in flight at once; further reads wait for the next round
 
 
 class Shown(NamedTuple):
-    """A lease as others may use it: until `until_ms`, by the steady clock, all that is committed
-    are entries up to `commit`. `clock_ms` is the cluster time of reads of that much.
+    """A published lease: nothing after `commit` is committed until `until_ms` (steady clock).
+
+    `clock_ms` is the cluster time for reads at that index.
     """
 
     commit: int
@@ -40,7 +40,7 @@ NOT_SHOWN: Final = Shown(0, 0, 0)
 
 
 class _Round(NamedTuple):
-    """Reads that share a confirmation: (asking nid or "", its incarnation, context) each."""
+    """Reads that share a confirmation. Each is (nid or "" if local, incarnation, context)."""
 
     number: int
     commit: int
@@ -49,23 +49,24 @@ class _Round(NamedTuple):
 
 
 class _Bundle(NamedTuple):
-    """Own reads that were sent to the leader together."""
+    """Local reads that were sent to the leader together."""
 
     tick: int
     contexts: list[int]
 
 
 def _before_what_follows(raft: State, clock_ms: int) -> int:
-    """The time for a read at the commit index: not past the entry that comes next.
+    """Cap the time of a read at the timestamp of the first uncommitted entry.
 
-    Else the read would find a key over that the next entry, stamped earlier, still keeps (PERSIST).
+    Suppose a key expires at 100, and that entry is a PERSIST stamped 99. A read at 101 would see
+    the key as expired, and a later read would see it again.
     """
     following = raft.log.read(raft.log.commit + 1, raft.log.commit + 2, 1)
     return min(clock_ms, following[0].time_ms) if following else clock_ms
 
 
 class Reads:
-    """Reads of one node, and those asked of it while it leads."""
+    """A node's own pending reads and, while it leads, those of its followers."""
 
     __slots__ = (
         "_bundle_number",
@@ -81,19 +82,19 @@ class Reads:
 
     def __init__(self, first_bundle: int) -> None:
         self.waiting: list[tuple[str, int, int]] = []
-        self.by_lease: list[tuple[str, int, int]] = []  # the same, where a lease will do
+        self.by_lease: list[tuple[str, int, int]] = []  # like `waiting`, but a lease is enough
         self.done: list[ReadState] = []
         self.failed: list[int] = []
         self.number = 0  # of the newest round
-        self.clock_ms = 0  # the newest cluster time that was given with an answer
+        self.clock_ms = 0  # the latest cluster time handed out with an answer
         self._rounds: deque[_Round] = deque()
         self._bundles: dict[int, _Bundle] = {}
-        self._bundle_number = first_bundle  # no two lives of a node may use the same ones
+        self._bundle_number = first_bundle  # must not repeat across restarts
 
     # Leading
 
     def answer_by_lease(self, raft: State) -> None:
-        """Answer at once what a lease is good for; without one it needs a round like the rest."""
+        """Answer lease reads at once, or queue them for a round if there is no valid lease."""
         asks, self.by_lease = self.by_lease, []
         shown = self.by_lease_now(raft)
         if raft.steady_ms < shown.until_ms:
@@ -102,7 +103,7 @@ class Reads:
             self.waiting += asks
 
     def by_lease_now(self, raft: State) -> Shown:
-        """What the lease is good for: reads of entries up to the commit index, until it ends."""
+        """The current lease, which allows reads at the commit index until it expires."""
         until_ms = raft.lease.until_ms(raft) if raft.role is Role.LEADER else 0
         commit = raft.log.commit
         newest = raft.log.read(commit, commit + 1, 1) if until_ms else ()
@@ -114,7 +115,7 @@ class Reads:
         return Shown(commit, clock_ms, until_ms)
 
     def begin_round(self, raft: State) -> bool:
-        """Let what waits share a round; True when others must be asked to confirm it."""
+        """Start a round for the waiting reads. Returns whether peers must confirm it."""
         if raft.log.commit < raft.term_start or len(self._rounds) >= ROUNDS_MAX:
             return False
         self.number += 1
@@ -169,7 +170,7 @@ class Reads:
     # Following
 
     def ask_leader(self, raft: State) -> None:
-        """Send what waits to the leader, a bundle of each sort; without a leader it has failed."""
+        """Send the waiting reads to the leader, one bundle per kind. Without one, they fail."""
         asks, self.waiting = self.waiting, []
         self._ask(raft, asks, by_lease=False)
         asks, self.by_lease = self.by_lease, []
@@ -199,7 +200,7 @@ class Reads:
         )
 
     def on_reply(self, message: Message) -> None:
-        """The leader gave an index for a bundle, or refused."""
+        """Complete or fail the bundle that the leader has answered."""
         bundle = self._bundles.pop(message.context, None)
         if bundle is None:
             return
@@ -210,21 +211,21 @@ class Reads:
             self.done.append(ReadState(context, message.index, message.clock_ms))
 
     def expire(self, before_tick: int) -> None:
-        """Give up bundles asked before `before_tick`: question or answer may be lost."""
+        """Fail bundles sent before `before_tick`, whose request or reply may have been lost."""
         while self._bundles:
             number = next(iter(self._bundles))
             if self._bundles[number].tick >= before_tick:
                 return
             self.failed += self._bundles.pop(number).contexts
 
-    # Either
+    # Any role
 
     def refuse(self, raft: State, message: Message) -> None:
-        """This node does not lead."""
+        """Refuse a READ because this node is not the leader."""
         self._answer(raft, message.sender, message.incarnation, message.context, None)
 
     def fail_all(self, raft: State) -> None:
-        """The leader this node had, or was, is none any more. Own reads not begun may begin yet."""
+        """Fail all reads after a change of leader, except local ones that have not started."""
         asks = [ask for done in self._rounds for ask in done.asks]
         asks += [ask for ask in self.waiting + self.by_lease if ask[0]]
         self._rounds.clear()

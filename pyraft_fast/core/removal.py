@@ -1,8 +1,7 @@
-"""Removed nodes: told once it is certain, and silent from then on.
+"""Removed nodes are notified once their removal is committed, and then stay silent.
 
-A removed node gets the log up to the entry that removes it only if it followed closely; else it
-would start elections for ever. Whoever knows that its incarnation is gone, by a committed
-membership, says so whenever it speaks.
+A node that lags may never receive the entry that removes it, and would start elections forever. So
+any node that knows of the committed removal answers its messages with REMOVED.
 """
 
 from __future__ import annotations
@@ -13,13 +12,13 @@ from pyraft_fast.core.work import Role
 
 
 def notice_own_removal(raft: State) -> None:
-    """Stop for good if it is certain that this node was removed."""
+    """Stop for good if this node's removal is committed."""
     if raft.incarnation in raft.log.committed_membership().removed:
         _leave(raft)
 
 
 def on_removed(raft: State, message: Message) -> None:
-    """A member says that this node was removed."""
+    """Stop for good because a member reports that this node was removed."""
     if message.to_incarnation == raft.incarnation:
         _leave(raft)
 

@@ -1,13 +1,12 @@
-"""Members that were silent for long: who may leave, so that the others are better off.
+"""Decide when a long-silent member can be removed automatically.
 
-A silent voter is still counted, and so costs the cluster one of the failures that it can stand. Its
-place is taken by a new node: that one joins at first, and gets a vote. Then there is one voter too
-many, and the silent one may go. An example: of 1, 2 and 3 node 3 is dead, and nothing happens, for
-two voters stand no failure either. Node 4 joins. Of four voters all but one answer, and without
-node 3 three are left that all answer.
+A silent voter still counts, so it uses up one of the failures that the cluster can tolerate. It is
+removed only after a replacement has joined and become a voter. Suppose node 3 of three is dead.
+Nothing happens, because two voters would tolerate no failure either. Then node 4 joins. Removing
+node 3 now leaves three voters that all respond.
 
-A cut in the network looks the same from here. So nobody goes unless those who are left could lose
-one more, and there are always VOTERS_MIN of them. Where two of five are cut off, none is removed.
+A network partition looks the same as dead nodes. So a member is removed only if at least VOTERS_MIN
+voters remain and they could lose one more. If two of five are cut off, neither is removed.
 """
 
 from __future__ import annotations
@@ -19,20 +18,20 @@ from pyraft_fast.core.membership import Member
 from pyraft_fast.core.state import State
 from pyraft_fast.core.work import Role
 
-VOTERS_MIN: Final = 3  # that are left
+VOTERS_MIN: Final = 3  # after the removal
 
 
 def due(raft: State, silent_ticks: int) -> Member | None:
-    """Who may be removed now: the member that is silent for longest, if for `silent_ticks`.
+    """The removable member that has been silent longest, if for at least `silent_ticks`.
 
-    Only the time counts in which this node has led: it cannot know of more.
+    Silence is counted only from when this node became the leader.
     """
     log = raft.log
     if raft.role is not Role.LEADER or raft.transferee or log.commit < raft.term_start:
         return None
     membership = log.membership
     if log.config_index > log.commit or membership.bootstrap:
-        return None  # a change is under way, or the founders are yet to come
+        return None  # a change is in progress, or the cluster is still forming
     answering = sum(transfer.is_alive(raft, peer) for peer in raft.voting_peers) + raft.is_voter
     found: Member | None = None
     since = raft.ticks - silent_ticks

@@ -1,12 +1,12 @@
-"""Replication: what a leader sends its peers, and what is committed by their answers.
+"""The leader's half of replication: what it sends, and what the replies commit.
 
-The leader sends each peer what comes next without waiting for answers, up to a window, and counts
-its own disk as one among others. What a majority holds on disk is committed, if it is of the
-leader's own term (thesis section 3.6.2); whatever lies before is committed with it. Where a peer's
-log differs, a whole term is skipped per question (5.3 of the paper). `following` is the other half.
+The leader pipelines entries to each peer, up to a window, and counts its own disk like any other.
+An entry of the current term is committed once a majority has it on disk (`advance_commit`). If a
+peer's log differs, each round trip skips a whole term (`_on_rejection`). `following` has the other
+half.
 
-Heartbeats wait for nothing: they carry the commit index, the clocks and the newest read round. A
-leader that no majority answers for an election timeout steps down (6.2).
+Heartbeats are never held back. They carry the commit index, the clocks and the newest read round. A
+leader that has not heard from a majority for an election timeout steps down (thesis section 6.2).
 """
 
 from __future__ import annotations
@@ -20,13 +20,14 @@ from pyraft_fast.core.progress import PROBE, REPLICATE, SNAPSHOT, Progress
 from pyraft_fast.core.state import State
 from pyraft_fast.limits import APPEND_ENTRIES_MAX, PROBE_BYTES_MAX
 
-# What goes out
+# Sending
 
 
 def take_peers(raft: State) -> None:
-    """Follow the membership in force: forget who left, begin with who came.
+    """Bring `raft.progress` in line with the current membership.
 
-    Who is to leave gets all that it got before until that is certain: it has clients, too.
+    A leaving member keeps receiving entries until its removal is committed, because it has clients
+    too.
     """
     membership = raft.log.membership
     certain = raft.log.committed_membership()
@@ -50,10 +51,10 @@ def take_peers(raft: State) -> None:
 
 
 def replicate(raft: State) -> None:
-    """Bring every peer what it lacks and may be sent now."""
+    """Send each peer what it lacks, as far as flow control allows."""
     log = raft.log
     if not raft.is_term_durable:
-        return  # a restart could begin this very term again, with other entries
+        return  # after a restart, we could reuse this term for different entries
     reads = raft.reads
     if reads.by_lease:
         reads.answer_by_lease(raft)
@@ -77,10 +78,10 @@ def replicate(raft: State) -> None:
 
 
 def part_from(raft: State, peer: Progress) -> None:
-    """Bring a node that was removed the log up to there, if it follows closely.
+    """Send a removed node the log up to its removal, unless it lags far behind.
 
-    So its clients hear what became of their commands. No message comes behind these, so it does not
-    matter how many are under way, only how long they are.
+    This lets its clients learn the outcome of their commands. These are the last messages it gets,
+    so only their size is limited and not their number.
     """
     config = raft.config
     while (
@@ -94,10 +95,10 @@ def part_from(raft: State, peer: Progress) -> None:
 
 
 def expect(raft: State, incarnation: int, index: int) -> None:
-    """Clients of that node wait until entry `index` is committed: it must hear of it at once.
+    """Note that a peer's clients are waiting for entry `index`, so its commit is urgent.
 
-    Nobody at the others waits. They hear of it with the next entries, or after a tick, which costs
-    a busy leader no message and a busy follower no turn.
+    The other peers learn of the commit with the next entries or after a tick. That saves a busy
+    leader a message and a busy follower a turn.
     """
     for peer in raft.progress.values():
         if peer.incarnation == incarnation:
@@ -120,17 +121,16 @@ def _fill_window(raft: State, peer: Progress) -> None:
 
 
 def _probe(raft: State, peer: Progress) -> None:
-    """One message; whether it was taken decides what comes next.
+    """Send one message, and pause until the peer replies.
 
-    Each heartbeat that is answered may be followed by another one, so it brings no more than a
-    little.
+    The message is kept small, because every heartbeat reply may trigger another probe.
     """
     if _send_append(raft, peer, min(PROBE_BYTES_MAX, raft.config.append_bytes_max)):
         peer.is_paused = True
 
 
 def _send_append(raft: State, peer: Progress, bytes_max: int) -> bool:
-    """Send what follows `next - 1`; False when the peer needs a snapshot for that."""
+    """Send entries starting at `peer.next`. Returns False if the peer needs a snapshot."""
     log = raft.log
     begin = peer.next
     previous = begin - 1
@@ -141,7 +141,7 @@ def _send_append(raft: State, peer: Progress, bytes_max: int) -> bool:
         raft.wants_snapshot.append(peer.nid)
         return False
     if entries and peer.state == PROBE and entries[0].size > PROBE_BYTES_MAX:
-        entries = ()  # a long entry waits until it is known where the peer's log stands
+        entries = ()  # hold back a large entry until we know where the logs match
     last = previous
     if entries:
         last = entries[-1].index
@@ -171,10 +171,10 @@ def _send_append(raft: State, peer: Progress, bytes_max: int) -> bool:
 
 
 def send_heartbeat(raft: State, peer: Progress, must_answer: bool) -> None:
-    """Tell commit, clocks and read round; never a commit index the peer may not have.
+    """Send the clocks, the read round, and a commit index that the peer is known to hold.
 
-    While it is probed that is none: with weaker sync modes it may have lost what it had accepted,
-    and show what stood there before.
+    A peer that is being probed gets 0. In the weaker sync modes it may have lost entries that it
+    accepted, and have older ones in their place.
     """
     commit = min(peer.match, raft.log.commit) if peer.state == REPLICATE else 0
     peer.commit_sent = commit
@@ -199,7 +199,7 @@ def send_heartbeat(raft: State, peer: Progress, must_answer: bool) -> None:
 
 
 def tick(raft: State) -> None:
-    """A tick of the leader: heartbeats, and does a majority still answer?"""
+    """Send heartbeats when they are due, or step down if no majority responds."""
     raft.tells_commit = True
     raft.heartbeat_elapsed += 1
     if raft.heartbeat_elapsed < raft.config.heartbeat_ticks:
@@ -209,7 +209,7 @@ def tick(raft: State) -> None:
         raft.become_follower(raft.term, "")
         return
     if not raft.is_term_durable:
-        return  # nobody may hear of a term whose own vote could be forgotten
+        return  # do not reveal a term until our own vote is on disk
     for peer in raft.progress.values():
         send_heartbeat(raft, peer, True)
 
@@ -229,18 +229,18 @@ def rest_ticks(raft: State) -> int:
 
 
 def _majority_heard_tick(raft: State) -> int:
-    """The latest tick by which a majority has been heard of."""
+    """The latest tick since which we have heard from a majority."""
     heard = [peer.heard_tick for peer in raft.voting_peers]
     if raft.is_voter:
         heard.append(raft.ticks)
     return int(commit_index(heard))
 
 
-# What comes back
+# Replies
 
 
 def on_append_reply(raft: State, message: Message) -> None:
-    """A peer has taken entries onto its disk, or could not."""
+    """Handle a peer's acknowledgement or rejection of an APPEND."""
     peer = raft.progress.get(message.sender)
     if peer is None:
         return
@@ -251,7 +251,7 @@ def on_append_reply(raft: State, message: Message) -> None:
     peer.attends = message.hint != 0
     index = message.index
     if index > raft.log.last:
-        return  # committed there, lost here: that node finds out, and stops (see `committed`)
+        return  # committed there but lost here; that node will stop (see `committed`)
     is_news = index > peer.match
     if is_news:
         peer.accepted(index)
@@ -269,21 +269,43 @@ def on_append_reply(raft: State, message: Message) -> None:
 
 
 def _on_refusal(raft: State, peer: Progress, message: Message) -> None:
-    """The peer's log does not agree at `message.index`: go back, a whole term at a time."""
+    """Move `peer.next` back after a rejected APPEND, skipping whole terms (paper section 5.3).
+
+    For example, with each entry shown as its term:
+
+        index     1  2  3  4  5  6  7  8  9
+        leader    1  1  3  3  3  5  5  5  5
+        follower  1  1  2  2  2  2
+                     ^           ^        ^
+                  agreed       hint    refused
+
+    The leader sends what follows index 9. The follower rejects that, and hints at its last entry
+    that could match: index 6, of term 2. Terms never decrease, so all its earlier entries have a
+    term of at most 2, and the leader's entries 3 to 6 cannot match them. The next APPEND therefore
+    follows index 2 and succeeds. Going back one entry at a time would take seven rejections.
+
+    The follower chooses its hint in the same way, which helps when its terms are the higher ones:
+
+        index     1  2  3  4  5  6  7
+        leader    1  1  2  2  2  2  5
+        follower  1  1  2  4  4  4
+                        ^        ^
+                      hint    refused
+    """
     refused = message.index
     if peer.state == SNAPSHOT:
         return
     if peer.state == REPLICATE:
         if refused < peer.match:
-            return  # an answer from before it agreed
+            return  # stale: the peer has matched a later index since
         peer.move(PROBE)
         if refused == peer.match:
-            return  # the same, most likely; if not, it will say so again
+            return  # probably stale, too; if not, the probe will be rejected
     elif refused != peer.next - 1:
         return
     hint = min(message.hint, refused - 1)
     if refused <= peer.match:
-        # It has lost what its disk had promised. Counting less is safe.
+        # The peer has lost entries that it acknowledged. Lowering `match` is always safe.
         peer.match = min(peer.match, hint)
     agreed = raft.log.find_agreement(hint, message.log_term, 0)
     peer.next = max(peer.match, min(refused - 1, agreed)) + 1
@@ -291,7 +313,7 @@ def _on_refusal(raft: State, peer: Progress, message: Message) -> None:
 
 
 def on_own_disk(raft: State) -> None:
-    """The leader's own disk has more."""
+    """React to entries reaching the leader's own disk."""
     if not raft.is_term_durable and raft.log.stable >= raft.term_start:
         raft.is_term_durable = True
     if raft.is_voter:
@@ -299,7 +321,21 @@ def on_own_disk(raft: State) -> None:
 
 
 def advance_commit(raft: State) -> None:
-    """Commit what a majority has on disk, once that reaches into the own term."""
+    """Commit the highest entry that a majority has on disk, if it is from the current term.
+
+    A majority is not enough for an entry from an earlier term (thesis section 3.6.2). Here A leads
+    term 4, and each entry is shown as its term:
+
+        index  1  2  3          index  1  2  3
+        A      1  2  4          A      1  2  4
+        B      1  2             B      1  2  4
+        C      1  3             C      1  3
+        commit stays 1          commit becomes 3
+
+    On the left, A and B both have entry 2. But if A fails, C can win B's vote, because its last
+    term is higher, and overwrite that entry. On the right, B would refuse to vote for C. Entry 3 is
+    safe, and so is everything before it.
+    """
     matches = [peer.match for peer in raft.voting_peers]
     if raft.is_voter:
         matches.append(raft.log.stable)
@@ -309,14 +345,15 @@ def advance_commit(raft: State) -> None:
 
 
 def on_heartbeat_reply(raft: State, message: Message) -> None:
-    """A peer lives and follows: it may be asked again, and a read round may be over."""
+    """Note that a peer is alive: resume probing, extend the lease and confirm read rounds."""
     peer = raft.progress.get(message.sender)
     if peer is None:
         return
     peer.heard_tick = raft.ticks
     peer.is_paused = False
     if peer.state == REPLICATE:
-        # Nothing was answered for a whole heartbeat, or it has less than it had: was it lost?
+        # Suspect a lost message if nothing was acknowledged since the last heartbeat, or if the
+        # peer's log has shrunk.
         is_stalled = peer.match < peer.next - 1 and peer.match == peer.stalled_at
         peer.must_check = peer.must_check or is_stalled or message.index < peer.match
     peer.stalled_at = peer.match
@@ -329,9 +366,10 @@ def on_heartbeat_reply(raft: State, message: Message) -> None:
 
 
 def hear_part(raft: State, nid: str, incarnation: int) -> None:
-    """Bytes of a message to or from that node moved, though not yet all: it is there.
+    """Count progress on a partly transferred message as a sign of life from that node.
 
-    Nobody need call for an election or step down for want of heartbeats that wait behind them.
+    Heartbeats may be stuck behind a large message. That should neither start an election nor make
+    the leader step down.
     """
     if raft.known.get(nid) != incarnation:
         return
@@ -343,7 +381,7 @@ def hear_part(raft: State, nid: str, incarnation: int) -> None:
 
 
 def on_lost_messages(peer: Progress) -> None:
-    """Begin again behind what the peer is known to hold, once it answers."""
+    """Resend everything after `peer.match` once the peer responds again."""
     if peer.state == REPLICATE:
         peer.move(PROBE)
     if peer.state == PROBE:
@@ -351,13 +389,13 @@ def on_lost_messages(peer: Progress) -> None:
 
 
 def forget(peer: Progress) -> None:
-    """What the peer had acknowledged is gone: nothing of it counts any more."""
+    """Stop counting the peer's acknowledgements, because it has lost those entries."""
     peer.match = 0
     peer.move(PROBE)
 
 
 def end_snapshot(raft: State, peer: Progress, ok: bool) -> None:
-    """The file has arrived, or will not: ask where the peer stands. `ok` False waits first."""
+    """Probe the peer after a snapshot transfer. If that failed, wait for a sign of life first."""
     peer.move(PROBE)
     if ok:
         peer.next = raft.log.last + 1
@@ -365,7 +403,7 @@ def end_snapshot(raft: State, peer: Progress, ok: bool) -> None:
 
 
 def on_read(raft: State, message: Message) -> None:
-    """Another node asks for a read index."""
+    """Queue another node's request for a read index."""
     reads = raft.reads
     asks = reads.by_lease if message.flag else reads.waiting
     asks.append((message.sender, message.incarnation, message.context))

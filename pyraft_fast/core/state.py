@@ -1,8 +1,8 @@
-"""What one node knows and where it stands: what all rules look at, and the steps they share.
+"""The state of one Raft node, and the transitions that all rules share.
 
-The rules are functions beside this class, each file with one subject. `Raft` stands on all of them:
-it brings inputs to the right one, and hands out what is to be done. Two things that follow from a
-step here are rules themselves, so `Raft` fills them in.
+The rules are functions in the neighbouring modules, one subject per module. `Raft` builds on them:
+it routes each input to the right rule and collects the resulting work. Two transitions here have to
+trigger rules in turn, so they call hooks that `Raft` overrides.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from pyraft_fast.limits import UNCOMMITTED_ENTRIES_MAX
 LEGAL: Final = frozenset(
     {
         (Role.FOLLOWER, Role.PRE_CANDIDATE),
-        (Role.FOLLOWER, Role.CANDIDATE),  # told to by the leader, or nobody else to ask
+        (Role.FOLLOWER, Role.CANDIDATE),  # in a transfer, or as the only voter
         (Role.FOLLOWER, Role.REMOVED),
         (Role.PRE_CANDIDATE, Role.CANDIDATE),
         (Role.PRE_CANDIDATE, Role.FOLLOWER),
@@ -37,7 +37,7 @@ LEGAL: Final = frozenset(
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class State:
-    """See above; `Raft` says what the arguments are."""
+    """The fields that the rules work on. See `Raft` for the arguments."""
 
     __slots__ = (
         "_is_full",
@@ -96,7 +96,7 @@ class State:
         self.rng = rng
         log.found(membership)
         log.commit = max(log.commit, min(hard.commit, log.last))
-        # A snapshot may have reached the disk from a term this node had not seen before it crashed.
+        # The node may have stored a snapshot from a newer term, and crashed before saving the term.
         is_behind = log.last_term > hard.term
         self.term = log.last_term if is_behind else hard.term
         self.vote = "" if is_behind else hard.vote
@@ -111,13 +111,13 @@ class State:
         self.heartbeat_elapsed = 0
         self.votes: dict[str, bool] = {}
         self.is_voter = False
-        self.known: dict[str, int] = {}  # incarnations of the members in force
-        self.progress: dict[str, Progress] = {}  # of all others, while leading; see `take_peers`
+        self.known: dict[str, int] = {}  # incarnation of each current member
+        self.progress: dict[str, Progress] = {}  # of each peer, while leading; see `update_peers`
         self.voting_peers: list[Progress] = []
         self.term_start = 0  # index of the first entry of the term this node leads
         self.is_term_durable = False
         self.attends = False  # this node wants to hear of each commit at once
-        self.tells_commit = False  # a tick has passed: peers are told what they were not yet
+        self.tells_commit = False  # set by a tick: send the commit index to all peers
         self.transferee = ""
         self.transfer_elapsed = 0
         self.ready: dict[str, bool] = {}  # whether peers can serve clients, if they have said so
@@ -126,11 +126,11 @@ class State:
         self.send_after_sync: list[Message] = []
         self.wants_snapshot: list[str] = []
         self._snapshot: SnapshotState | None = None
-        self._is_full = False  # while leading: of what no majority has taken
+        self._is_full = False  # the leader has too many uncommitted entries
         self._is_saved = not is_behind
         self._is_told = False
 
-    # What others may look at
+    # Properties
 
     @property
     def membership(self) -> Membership:
@@ -144,33 +144,33 @@ class State:
 
     @property
     def hard(self) -> HardState:
-        """The hard state as it is now, saved or not."""
+        """The current hard state, which may not be saved yet."""
         return HardState(self.term, self.vote, self.log.commit)
 
     @property
     def is_leader(self) -> bool:
-        """Does this node lead its term?"""
+        """Whether this node leads the current term."""
         return self.role is Role.LEADER
 
     @property
     def accepts(self) -> bool:
-        """Does this node take proposals?"""
+        """Whether this node accepts proposals."""
         return self.role is Role.LEADER and not self.transferee and not self._is_full
 
-    # Steps that rules share
+    # Transitions
 
     def tell(self) -> None:
-        """Something users see may have changed."""
+        """Have the next Work report any change in role, leader or membership."""
         self._is_told = False
 
     def move(self, role: Role) -> None:
-        """Change the role, along LEGAL."""
+        """Change the role. The transition must be in LEGAL."""
         check((self.role, role) in LEGAL, "a legal change of role", self.nid, self.role, role)
         self.role = role
         self._is_told = False
 
     def set_vote(self, term: int, vote: str) -> None:
-        """The one place where term and vote change; both are saved with the next Work."""
+        """Set term and vote, which change nowhere else. The next Work saves them."""
         if term == self.term:
             check(self.vote in ("", vote), "one vote in a term", self.nid, term, self.vote, vote)
         check(term >= self.term, "terms never fall", self.nid, self.term, term)
@@ -180,14 +180,14 @@ class State:
         self._is_told = False
 
     def set_leader(self, nid: str) -> None:
-        """Follow `nid`, or nobody; what was asked of another leader has failed."""
+        """Set the leader ("" for none), and fail reads that depended on the previous one."""
         if nid != self.leader:
             self.leader = nid
             self.reads.fail_all(self)
             self._is_told = False
 
     def set_snapshot(self, snapshot: SnapshotState) -> None:
-        """Have the disk's log restart behind `snapshot`."""
+        """Ask the driver to restart the log on disk after `snapshot`."""
         self._snapshot = snapshot
 
     def become_follower(self, term: int, leader: str) -> None:
@@ -204,18 +204,18 @@ class State:
         if self.role is not Role.FOLLOWER:
             self.move(Role.FOLLOWER)
         self.set_leader(leader)
-        if leader or not was_waiting:  # a newer term alone does not put off an election
+        if leader or not was_waiting:  # a newer term alone does not postpone an election
             self.restart_election_timer()
 
     def restart_election_timer(self) -> None:
-        """Wait a whole, newly drawn election timeout from now."""
+        """Restart the election timer with a new random timeout."""
         self.election_elapsed = 0
         self.election_timeout = self.rng.randint(
             self.config.election_ticks_min, self.config.election_ticks_max
         )
 
     def commit_to(self, index: int) -> None:
-        """Everything up to `index` is committed; a membership among it is now certain."""
+        """Advance the commit index, and act on any membership that this commits."""
         log = self.log
         if not log.commit <= index <= log.last:
             raise broken("commit goes forward", log.commit, index, log.last)
@@ -228,7 +228,7 @@ class State:
             self.membership_is_certain()
 
     def take_membership(self) -> None:
-        """The membership in force has changed: in the log, by truncation, by a snapshot."""
+        """Adopt the log's membership after an append, a truncation or a snapshot changed it."""
         membership = self.log.membership
         self.known = {member.nid: member.incarnation for member in membership.members}
         me = membership.get(self.nid)
@@ -237,24 +237,24 @@ class State:
         if self.role is Role.LEADER:
             self.take_peers()
 
-    # What follows, by the rules that stand on this class
+    # Hooks for `Raft`
 
     def membership_is_certain(self) -> None:
-        """A membership in the log is committed."""
+        """Called when the commit index advances during a membership change."""
         raise NotImplementedError
 
     def take_peers(self) -> None:
-        """This node leads, and others are members than before."""
+        """Called when the membership changes while this node leads."""
         raise NotImplementedError
 
 
 def is_full(log: RaftLog, bytes_max: int) -> bool:
-    """Does a leader have to wait for a majority before it takes more?"""
+    """Whether the leader must wait for commits before it accepts more proposals."""
     is_long = log.last - log.commit >= UNCOMMITTED_ENTRIES_MAX
     return is_long or log.uncommitted_bytes() >= bytes_max
 
 
 def _is_half_empty(log: RaftLog, bytes_max: int) -> bool:
-    """May a leader that was full take proposals again? Not for every entry that is committed."""
+    """Whether a full leader may accept proposals again. Waiting for half avoids flapping."""
     count = log.last - log.commit
     return log.uncommitted_bytes() <= bytes_max // 2 and count <= UNCOMMITTED_ENTRIES_MAX // 2

@@ -1,9 +1,9 @@
-"""Leadership transfer (thesis section 3.10): the successor is brought up to date, then told to go.
+"""Leadership transfer (thesis section 3.10): catch the successor up, then tell it to campaign.
 
-Meanwhile the leader takes no proposals, so the successor can catch up. It campaigns at once in the
-next term, without asking before, and the others vote although they hear a leader. If no newer term
-appears within an election timeout, the leader goes on as before; see `leases` for what the late
-messages of a transfer that was given up can do.
+The leader refuses proposals in the meantime, so that the successor can catch up. The successor
+skips the pre-vote, and the others vote even though they still hear a leader. If no newer term
+appears within an election timeout, the leader aborts the transfer and carries on. See `leases` for
+how late messages of an aborted transfer are handled.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from pyraft_fast.errors import MembershipError, TryAgain
 
 
 def start(raft: State, nid: str) -> None:
-    """Begin a transfer to `nid`, or to the most caught-up voter for "". Raises."""
+    """Implement `Raft.transfer`."""
     if raft.role is not Role.LEADER:
         raise TryAgain("this node does not lead, so it has nothing to transfer")
     if raft.transferee:
@@ -49,7 +49,7 @@ def _chosen(raft: State, nid: str) -> Progress:
 
 
 def is_alive(raft: State, peer: Progress) -> bool:
-    """Was the peer heard of within an election timeout?"""
+    """Whether we have heard from the peer within an election timeout."""
     return raft.ticks - peer.heard_tick < raft.config.election_ticks_max
 
 
@@ -69,7 +69,7 @@ def best_successor(raft: State, can_catch_up: bool = True) -> Progress | None:
 
 
 def go(raft: State) -> None:
-    """Send the successor into its election, if it has everything."""
+    """Tell the successor to campaign if it has the whole log."""
     peer = raft.progress.get(raft.transferee)
     if peer is not None and peer.state == REPLICATE and peer.match == raft.log.last:
         send_timeout_now(raft, peer)

@@ -1,16 +1,15 @@
-"""The words between the rules and their driver: settings in, effects out.
+"""The interface between the Raft core and its driver: configuration in, work out.
 
-The driver's whole duty, per turn: hand inputs to Raft, then `take()` one Work and obey it:
+In each turn, the driver passes its inputs to Raft, calls `take()`, and carries out the Work:
 
-1. send `send_now` (any order, may be lost);
-2. put on disk, in this order: `snapshot` (the log restarts behind it), then `state` together with
-   `entries` (an entry whose index is on disk already replaces it and all behind it);
-3. when that and everything from earlier Works is synced: send `send_after_sync`, and if there were
-   entries call `persisted(index, term)` with those of the last one.
+1. Send `send_now`. These messages may be reordered or lost.
+2. Write `snapshot` (the log restarts after it), and then `state` together with `entries`. An entry
+   whose index is already on disk replaces that entry and all later ones.
+3. Once this and all earlier Works are synced, send `send_after_sync`. If there were entries, call
+   `persisted(index, term)` for the last one.
 
-Works reach the disk in the order they were taken, and are reported in that order. The driver need
-not wait: it may take many more Works while the disk is busy. `commit`, `reads` and the rest may be
-used at once.
+Works must be written and reported in the order they were taken. The driver may take many more while
+the disk is busy. `commit`, `reads` and the remaining fields can be used at once.
 """
 
 from __future__ import annotations
@@ -32,8 +31,10 @@ from pyraft_fast.limits import (
 
 
 class Role(str, Enum):
-    """What a node is in its term, as shown to people. The first three move inside the rules;
-    the others name a follower that has no vote, no membership yet, or no place any more.
+    """A node's role in its term.
+
+    LEARNER and JOINING exist only for display: they describe a follower that has no vote, or is not
+    a member yet.
     """
 
     FOLLOWER = "follower"
@@ -46,15 +47,16 @@ class Role(str, Enum):
 
 
 class Config(NamedTuple):
-    """Settings of one node. Times are counted in ticks; bounds are per peer.
+    """The settings of one node. Times are in ticks, and message limits are per peer.
 
-    An election begins when no leader was heard of for a random number of ticks between
-    `election_ticks_min` and `election_ticks_max`; a leader that hears no majority for
-    `election_ticks_max` steps down. `tick_ms` is how long a tick takes; the cluster's clock and
-    leases depend on it. With `commit_at_once` peers hear of every commit as soon as there is one;
-    else they hear at once of what their own clients wait for, and of the rest with the next entries
-    or after a tick. A leader with `uncommitted_bytes_max` in its log that no majority has taken
-    accepts no more proposals until half of that is committed.
+    - A node campaigns after hearing no leader for a random number of ticks between
+      `election_ticks_min` and `election_ticks_max`. A leader steps down after hearing no majority
+      for `election_ticks_max`.
+    - `tick_ms` is the length of a tick. The cluster clock and leases depend on it.
+    - With `commit_at_once`, peers learn of every commit immediately. Otherwise that applies only to
+      commits their clients wait for, and the rest follow with the next entries or tick.
+    - A leader with `uncommitted_bytes_max` of uncommitted entries refuses proposals until half of
+      them are committed.
     """
 
     nid: str
@@ -71,20 +73,20 @@ class Config(NamedTuple):
 
     @property
     def lease_ms(self) -> int:
-        """How long an answered heartbeat counts from when it was sent, on the leader's clock.
+        """How long a lease lasts after the heartbeat was sent, on the leader's clock.
 
-        Less than the followers' promise by a fifth, which is the bound on clock drift, and by the
-        grain of their ticks: as a timer that fired late counts two at once, they may count three
-        more ticks than have passed.
+        Start with the followers' promise. Subtract three ticks, because ticks are coarse and a late
+        timer counts two at once. Then subtract a fifth for clock drift. By default that gives (30 -
+        3) * 10 ms * 0.8 = 216 ms.
         """
         ticks = self.election_ticks_min
         return max(0, (ticks - 3) * 8) * self.tick_ms // 10
 
 
 class HardState(NamedTuple):
-    """What a node must find again after a crash. `vote` is a nid, "" when none was given.
+    """The state that must survive a crash. `vote` is a nid, or "" for none.
 
-    `commit` is a convenience: it may lag, and is never trusted past the end of the log.
+    `commit` is only a hint: it may lag, and is never trusted beyond the end of the log.
     """
 
     term: int = 0
@@ -93,10 +95,10 @@ class HardState(NamedTuple):
 
 
 class SoftState(NamedTuple):
-    """What users see of the node; told whenever it changes.
+    """The state that users see, reported whenever it changes.
 
-    `leader` is a nid or "". `accepts`: this node leads and takes proposals. When `leader` or
-    `accepts` changes, what was proposed before may be lost and is to be sent again.
+    `leader` is a nid or "". `accepts` means that this node leads and accepts proposals. When either
+    changes, earlier proposals may have been lost and must be sent again.
     """
 
     role: str
@@ -116,7 +118,7 @@ class ReadState:
 
 @dataclass(slots=True)
 class SnapshotState:
-    """The log restarts behind this snapshot, whose file is on disk already."""
+    """A snapshot, already on disk, after which the log restarts."""
 
     index: int
     term: int
@@ -124,12 +126,11 @@ class SnapshotState:
 
 
 class Work:
-    """Effects of the inputs since the last one; see the module's text for their order.
+    """What the driver has to do for the latest inputs. The module docstring gives the order.
 
-    `state` is None when nothing of it must be saved now. `commit` is the index up to which entries
-    may be published. `role_change` and `membership` (the one in force) are None when they did not
-    change. `wants_snapshot` names peers that need a snapshot file sent; answer with
-    `Raft.snapshot_sent`.
+    `state` is None if it needs no saving. Entries up to `commit` may be published. `role_change`
+    and `membership` (the one in force) are None if unchanged. `wants_snapshot` lists the peers that
+    need a snapshot; report each outcome with `Raft.snapshot_sent`.
     """
 
     __slots__ = (
@@ -161,7 +162,7 @@ class Work:
 
     @property
     def needs_disk(self) -> bool:
-        """Is there anything to write, or to send only behind what is being written?"""
+        """Whether there is anything to write, or to send after pending writes."""
         return bool(self.entries or self.state or self.snapshot or self.send_after_sync)
 
 
