@@ -61,7 +61,7 @@ cdef class _Inbox:
         """Bytes that arrived and are not parsed yet."""
         return self.end - self.start
 
-    def feed(self, data, /):
+    cpdef feed(self, data):
         """Append bytes (anything with the buffer protocol)."""
         cdef Py_buffer view
         PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)
@@ -78,26 +78,10 @@ cdef class _Inbox:
 
         Fill it from its beginning and call `buffer_updated`; it is void after that.
         """
-        return self.offer()
-
-    cdef char* ahead(self, Py_ssize_t* size) except NULL:
-        """As `get_buffer`, for who calls `took` at once."""
         cdef Py_ssize_t wanted = WINDOW_MIN
         if self.busy and self.start == self.end and self.room < ROOM_IDLE:
             wanted = ROOM_IDLE
         self.make_room(wanted)
-        size[0] = self.room - self.end
-        return self.data + self.end
-
-    cdef int took(self, Py_ssize_t size) noexcept:
-        """So many bytes lie where `ahead` said."""
-        self.end += size
-        self.busy = self.end == self.room
-        return 0
-
-    cdef object offer(self):
-        cdef Py_ssize_t size
-        self.ahead(&size)
         if self.window is None or self.window_at != self.end:
             self.block.free = self.end
             self.window = PyMemoryView_FromObject(self.block)
@@ -109,14 +93,12 @@ cdef class _Inbox:
 
         Raises ValueError when there was no room for as many.
         """
-        self.filled(size)
-
-    cdef int filled(self, Py_ssize_t size) except -1:
         if self.window is None or self.window_at != self.end:
             raise ValueError("no buffer was asked for since the last read")
         if size < 0 or size > self.room - self.end:
             raise ValueError("more bytes than the buffer has")
-        return self.took(size)
+        self.end += size
+        self.busy = self.end == self.room
 
     cdef int make_room(self, Py_ssize_t size) except -1:
         cdef Py_ssize_t used = self.end - self.start

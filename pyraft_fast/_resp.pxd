@@ -30,10 +30,7 @@ cdef class _Inbox:
     cdef Py_ssize_t line_bytes_max
     cdef readonly str failure  # text of the error, once there is one
 
-    cdef object offer(self)
-    cdef int filled(self, Py_ssize_t size) except -1
-    cdef char* ahead(self, Py_ssize_t* size) except NULL
-    cdef int took(self, Py_ssize_t size) noexcept
+    cpdef feed(self, data)
     cdef int make_room(self, Py_ssize_t size) except -1
     cdef int enter(self) except -1
     cdef void tidy(self) noexcept

@@ -14,7 +14,6 @@ from types import SimpleNamespace
 from typing import Any
 
 from pyraft_fast import _entry
-from pyraft_fast._hub import Stream
 from pyraft_fast.errors import ClusterDown, CommandError, TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.serving.clients.connection import Connection
@@ -71,7 +70,7 @@ class Client(Connection):
     client: Transport
 
 
-class Transport(Stream):
+class Transport:
     """Keeps what was written; a client that stalls reads nothing of it."""
 
     def __init__(self, world: World, line: Client) -> None:
@@ -90,10 +89,6 @@ class Transport(Stream):
             self.unread += len(data)
             if self.unread > LOW_BOUNDS["output_bytes_pause"] and not self.line.writing_paused:
                 self.line.pause_writing()
-
-    def write_last(self, data: bytearray) -> None:
-        self.write(data)
-        self.close()
 
     def get_write_buffer_size(self) -> int:
         return self.unread

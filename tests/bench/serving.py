@@ -19,7 +19,6 @@ from pathlib import Path
 from typing import Any
 
 from pyraft_fast import _resp
-from pyraft_fast._hub import Stream
 from pyraft_fast.link.loop import new_loop
 from pyraft_fast.serving.callbacks import Callbacks
 from pyraft_fast.serving.clients.connection import Connection
@@ -27,7 +26,7 @@ from pyraft_fast.serving.process.service import Service
 from tests.serving.fake import FakeConsensus, FakeNode
 
 
-class Sink(Stream):
+class Sink:
     """A transport that counts what is written."""
 
     def __init__(self) -> None:

@@ -6,11 +6,13 @@ and when a forked child has written its file, so one seed decides every order.
 
 from __future__ import annotations
 
+import contextlib
 import heapq
 import itertools
 import os
 import select
 import signal
+from asyncio.selector_events import _SelectorSocketTransport
 from collections import deque
 from collections.abc import Callable, Iterable
 from random import Random
@@ -53,7 +55,8 @@ class HandLoop:
         self.timers: list[tuple[float, int, Handle]] = []
         self.readers: dict[int, Callable[..., Any]] = {}
         self._count = itertools.count()
-        self._poll = select.poll()
+        self.writers: dict[int, Callable[..., Any]] = {}
+        self._transports: dict[int, Any] = {}
 
     def time(self) -> float:
         return self.now
@@ -72,13 +75,32 @@ class HandLoop:
 
     def add_reader(self, fd: int, function: Callable[..., Any]) -> None:
         self.readers[fd] = function
-        self._poll.register(fd, select.POLLIN)
 
     def remove_reader(self, fd: int) -> bool:
-        if self.readers.pop(fd, None) is None:
-            return False
-        self._poll.unregister(fd)
-        return True
+        return self.readers.pop(fd, None) is not None
+
+    # Connections get asyncio's own transport, which needs these methods of its loop.
+
+    _add_reader, _remove_reader = add_reader, remove_reader
+
+    def _add_writer(self, fd: int, function: Callable[..., Any]) -> None:
+        self.writers[fd] = function
+
+    def _remove_writer(self, fd: int) -> None:
+        self.writers.pop(fd, None)
+
+    def get_debug(self) -> bool:
+        return False
+
+    async def connect_accepted_socket(self, make: Callable[[], Any], sock: Any) -> tuple[Any, Any]:
+        sock.setblocking(False)
+        protocol = make()
+        return _SelectorSocketTransport(self, sock, protocol), protocol
+
+    def create_task(self, coroutine: Any) -> None:
+        """Run a coroutine that never suspends."""
+        with contextlib.suppress(StopIteration):
+            coroutine.send(None)
 
     def run_in_executor(self, _: object, function: Callable[..., Any], *arguments: Any) -> None:
         self.call_later(0.001, function, *arguments)
@@ -90,16 +112,21 @@ class HandLoop:
 
     def turn(self) -> bool:
         """One turn: what has come from outside, what is due, then what was ready by then."""
-        found = self._poll.poll(0)
-        for fd, _ in found:
-            if (reader := self.readers.get(fd)) is not None:
-                reader()
+        found = False
+        for callbacks, event in ((self.readers, select.POLLIN), (self.writers, select.POLLOUT)):
+            poll = select.poll()
+            for fd in callbacks:
+                poll.register(fd, event)
+            for fd, _ in poll.poll(0):
+                found = True
+                if fd in callbacks:
+                    callbacks[fd]()
         while self.timers and self.timers[0][0] <= self.now:
             self.ready.append(heapq.heappop(self.timers)[2])
         count = len(self.ready)
         for _ in range(count):
             self.ready.popleft().run()
-        return bool(found) or count > 0
+        return found or count > 0
 
     def pass_time(self, seconds: float) -> None:
         """Let so much time pass, with a turn whenever something is due, and often enough."""

@@ -8,7 +8,6 @@ import os
 import resource
 import socket
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -16,7 +15,7 @@ import uvloop
 
 from pyraft_fast.serving.clients import accepting
 from pyraft_fast.serving.clients.accepting import ClientPort
-from tests.hub_world import Recorder, World, world_on
+from tests.serving.socket_world import Recorder, World, world_on
 
 
 @pytest.fixture(params=[asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
@@ -81,7 +80,10 @@ def port(world: World) -> Iterator[Port]:
 def test_clients_come_in_and_stay_when_nobody_else_may(world: World, port: Port) -> None:
     clients = [port.connect() for _ in range(100)]
     assert all(port.serves(client) for client in clients)
-    assert port.made[0].transport.get_extra_info("socket").gettimeout() == 0
+    option = port.made[0].transport.get_extra_info("socket").getsockopt
+    assert option(socket.IPPROTO_TCP, socket.TCP_NODELAY)
+    assert option(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+    assert option(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == accepting.KEEPALIVE_SECONDS
     port.port.stop_accepting()
     port.port.stop_accepting()
     assert port.listener.fileno() == -1
@@ -91,15 +93,6 @@ def test_clients_come_in_and_stay_when_nobody_else_may(world: World, port: Port)
     port.port.close()
     world.run_until(lambda: all(one.lost for one in port.made))
     assert clients[7].recv(1) == b""
-
-
-def test_a_port_may_be_a_path(world: World, tmp_path: Path) -> None:
-    listener = socket.socket(socket.AF_UNIX)
-    listener.bind(str(tmp_path / "port"))
-    listener.listen()
-    port = Port(world, listener)
-    assert port.serves(port.connect())
-    port.port.close()
 
 
 def test_a_connection_that_died_in_the_queue_is_passed_over(world: World) -> None:
@@ -154,23 +147,23 @@ def test_closing_ends_a_pause(world: World) -> None:
     assert listener.fileno() == -1 and not port.made
 
 
-def test_a_node_that_is_stopped_by_a_newcomer_lets_in_nobody_else(world: World, port: Port) -> None:
-    port.port._protocol = lambda: Recorder(connection_made=lambda _: port.port.stop_accepting())
-    first, second = port.connect(), port.connect()
-    world.run_until(lambda: port.listener.fileno() == -1)
-    with pytest.raises(ConnectionResetError):
-        second.recv(1)
-    assert len(port.port._hub) == 1
-    first.close()
+def test_closing_ends_a_connection_that_was_just_accepted(world: World, port: Port) -> None:
+    client = port.connect()
+    port.port._accept()
+    port.port.close()
+    world.run_until(lambda: port.made and port.made[0].lost)
+    assert client.recv(1) == b""
 
 
-def test_what_cannot_be_served_is_closed(world: World, port: Port) -> None:
+def test_what_cannot_be_served_is_closed(
+    world: World, port: Port, caplog: pytest.LogCaptureFixture
+) -> None:
     def fail() -> Any:
         raise MemoryError
 
     port.port._protocol = fail
     client = port.connect()
-    world.run_until(lambda: world.reports)
+    world.run_until(lambda: "MemoryError" in caplog.text)
     assert client.recv(1) == b""
     port.port._protocol = port.make
     assert port.serves(port.connect())

@@ -38,10 +38,9 @@ def test_what_is_under_way_is_answered_and_the_rest_refused(tmp_path: Path) -> N
     with running(tmp_path, log) as node, node.client() as client, node.client() as other:
         other.ask("PING")
         client.send("INCR n", "GET n")
+        eventually(lambda: len(log.kept) == 1)
         call = node.engine.submit(["INCR", "n"])
-        eventually(
-            lambda: len(log.kept) == 1 and node.in_loop(lambda: service(node).front.calls.count)
-        )
+        eventually(lambda: sum(batch[2] for batch in log.kept) == 2)
         thread = stopping(node)
         client.send("INCR n", "GET n")
         assert other.ask("INCR n", "MULTI", "INCR n", "EXEC", "PING") == [

@@ -13,7 +13,6 @@ from collections.abc import Callable, Coroutine
 from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
-from pyraft_fast._hub import Stream
 from pyraft_fast._resp import ReplyParser, encode_command
 from pyraft_fast.errors import ReplyError
 from tests.core.invariants import require
@@ -45,8 +44,8 @@ def is_doubtful(answer: Any) -> bool:
     return answer is LOST or (isinstance(answer, ReplyError) and str(answer)[:9] == "UNCERTAIN")
 
 
-class Socket(Stream):
-    """The node's end of a line, in the shape of a hub's transport."""
+class Socket:
+    """The node's end of a line, in the shape of an asyncio transport."""
 
     def __init__(self, line: Line, connection: Any) -> None:
         self.line = line
@@ -77,10 +76,6 @@ class Socket(Stream):
     def write(self, data: Any) -> None:
         if not self.is_closed:
             self.line.to_client(bytes(data))
-
-    def write_last(self, data: Any) -> None:
-        self.write(data)
-        self.close()
 
     def close(self) -> None:
         if not self.is_closed:

@@ -1,8 +1,7 @@
-"""The client port: connections come from its listener and are served by a hub.
+"""Accepts client connections and hands them to the event loop.
 
-It decides how many are let in during one turn of the loop, and what happens when the process has
-no descriptor left: nobody is let in for a moment, since a listener that stays ready would make the
-loop spin, and those who wait in the listener's queue may come in when others have left.
+`loop.create_server` would accept one client per turn, and drop waiting clients when the process
+runs out of descriptors. Here they stay in the listener's queue until others have left.
 """
 
 from __future__ import annotations
@@ -12,13 +11,13 @@ import errno
 import logging
 import socket
 from collections.abc import Callable
-from typing import Final
-
-from pyraft_fast._hub import Hub, Receiver
+from typing import Any, Final
+from weakref import WeakSet
 
 logger = logging.getLogger(__name__)
 
 ACCEPTED_MAX: Final = 64  # in one turn of the loop
+KEEPALIVE_SECONDS: Final = 300  # of silence before TCP probes a client
 PAUSE_SECONDS: Final = 0.2  # when nobody can be let in
 # What only the connection at the head of the queue died of (accept(2)); the next one may be well.
 PASSING: Final = frozenset(
@@ -33,20 +32,21 @@ class ClientPort:
     """Lets connections in from construction on. Loop thread only.
 
     `listener` listens already and is closed by `stop_accepting`; `protocol` makes one for each
-    connection. Raises OSError when no descriptor is left for the hub.
+    connection.
     """
 
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
         listener: socket.socket,
-        protocol: Callable[[], Receiver | asyncio.BufferedProtocol],
+        protocol: Callable[[], Any],
     ) -> None:
         self._loop = loop
         self._listener = listener
         self._protocol = protocol
-        self._hub = Hub(loop)
-        self._is_open = True
+        self._transports: WeakSet[asyncio.Transport] = WeakSet()
+        self._is_closed = False
+        self._is_accepting = True
         self._is_full = False  # and that was said
         self._pause: asyncio.TimerHandle | None = None
         listener.setblocking(False)
@@ -55,8 +55,6 @@ class ClientPort:
     def _accept(self) -> None:
         """Let in who waits, up to a bound: those who are in must be served, too."""
         for _ in range(ACCEPTED_MAX):
-            if not self._is_open:  # a connection that was made here has stopped the node
-                return
             try:
                 sock, _ = self._listener.accept()
             except BlockingIOError:
@@ -67,15 +65,22 @@ class ClientPort:
                     continue
                 self._wait(error)
                 return
-            self._let_in(sock)
+            self._loop.create_task(self._connect(sock))
 
-    def _let_in(self, sock: socket.socket) -> None:
+    async def _connect(self, sock: socket.socket) -> None:
         try:
-            sock.setblocking(False)
-            self._hub.attach(sock, self._protocol())
-        except BaseException:
+            if sock.family != socket.AF_UNIX:
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_SECONDS)
+            transport, _ = await self._loop.connect_accepted_socket(self._protocol, sock)
+        except Exception as error:
             sock.close()
-            raise
+            logger.warning("could not serve a new client: %r", error)
+            return
+        self._transports.add(transport)
+        if self._is_closed:
+            transport.abort()
 
     def _wait(self, error: OSError) -> None:
         """No descriptor or no memory: try again a little later."""
@@ -91,9 +96,9 @@ class ClientPort:
 
     def stop_accepting(self) -> None:
         """Let nobody in any more; who is in stays."""
-        if not self._is_open:
+        if not self._is_accepting:
             return
-        self._is_open = False
+        self._is_accepting = False
         if self._pause is not None:
             self._pause.cancel()
         self._loop.remove_reader(self._listener.fileno())
@@ -102,4 +107,6 @@ class ClientPort:
     def close(self) -> None:
         """End it all; what is unsent by now is dropped. The protocols hear of it from the loop."""
         self.stop_accepting()
-        self._hub.close()
+        self._is_closed = True
+        for transport in self._transports:
+            transport.abort()

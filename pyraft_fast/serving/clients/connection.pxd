@@ -1,7 +1,6 @@
 cimport cython
 
-from pyraft_fast._hub cimport Stream
-from pyraft_fast._resp cimport encode_into
+from pyraft_fast._resp cimport Parser, encode_into
 from pyraft_fast.serving.replica.bounds cimport Bounds
 from pyraft_fast.serving.clients.front cimport Front
 from pyraft_fast.serving.replica.origin cimport Origin
@@ -12,13 +11,15 @@ from pyraft_fast.serving.replica.row cimport Row
 from pyraft_fast.worker.gate cimport Caller
 
 cdef Bounds bounds
-cdef Py_ssize_t TAKE_MAX
+cdef Py_ssize_t TAKE_MAX, SMALL_OUTPUT_BYTES
 
 
 cdef class Connection(Origin):
     cdef public Front front
     cdef public object rows
-    cdef public Stream transport
+    cdef public Parser parser
+    cdef public object transport
+    cdef public object socket
     cdef public long long offset
     cdef public dict known
     cdef public int proto
@@ -49,6 +50,7 @@ cdef class Connection(Origin):
     cdef public object lib_ver
     cdef public object last_command
 
+    cpdef data_received(self, bytes data)
     cpdef came(self, Py_ssize_t size)
     cpdef pump(self)
     @cython.locals(commands=list, taken=Py_ssize_t)
@@ -74,7 +76,8 @@ cdef class Connection(Origin):
     cdef take_in(self, bytearray messages)
     cdef _heard_first(self, Py_ssize_t unread)
     cpdef flush(self)
-    cdef bint _send(self, Stream transport) except -1
+    @cython.locals(is_small=bint, is_last=bint)
+    cdef bint _send(self, transport) except -1
 
 
 cdef class Herald(Origin):

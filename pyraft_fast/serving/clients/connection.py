@@ -1,6 +1,6 @@
 """One client connection: bytes in, each command through the gate, answers out in order.
 
-Received bytes land in the parser's own buffer. Answers are encoded into one bytearray and written
+A connection is an asyncio protocol. Its answers are encoded into one bytearray and written
 once per turn. The connection stops taking commands when too many are unanswered, too much output is
 unread, a command must wait for earlier ones, or the node is overloaded.
 
@@ -11,14 +11,15 @@ hold it back if too much is due already.
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import socket
+from asyncio import Transport
 from collections import deque
 from collections.abc import Callable
 from itertools import takewhile
 from typing import Any, Final
 
-from pyraft_fast._hub import Transport
 from pyraft_fast._resp import Parser, encode_into
 from pyraft_fast.address import address_of
 from pyraft_fast.errors import CommandError, ProtocolError, RaftException
@@ -40,8 +41,8 @@ from pyraft_fast.worker.table import http_error, is_http
 
 logger = logging.getLogger(__name__)
 
-KEEPALIVE_SECONDS: Final = 300  # of silence, before a client is asked whether it is there
 TAKE_MAX = 1024  # commands taken from the parser at a time
+SMALL_OUTPUT_BYTES = 4096
 WEIGHED_ONE_IN: Final = 4  # writes of one key, each of which answers one element at most
 CONTROLS: Final = frozenset({"bypass", "quit", "quit_after_send"})
 
@@ -58,6 +59,7 @@ class Connection(Origin):
         self.known = front.rows.known  # rows for that
         self.parser = Parser()
         self.transport: Transport | None = None  # None when it is lost
+        self.socket: socket.socket | None = None
         self.proto = 2
         self.mute = SPEAK
         self.held: list[list[str]] = []  # taken from the parser, not yet dispatched
@@ -85,11 +87,7 @@ class Connection(Origin):
 
     def connection_made(self, transport: Transport) -> None:
         self.transport = transport
-        sock = transport.get_extra_info("socket")
-        if sock is not None and sock.family != socket.AF_UNIX:
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_SECONDS)
+        self.socket = transport.get_extra_info("socket")
         self.peer = address_of(transport.get_extra_info("peername"))
         transport.set_write_buffer_limits(high=bounds.output_bytes_pause)
         refusal = self.front.register(self)
@@ -99,7 +97,13 @@ class Connection(Origin):
             self.flush()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self.transport = None
+        if self.socket is not None:
+            # Closing alone would drop a corked answer if there is unread input.
+            plain = socket.socket(fileno=self.socket.fileno())  # uvloop's wrapper has no shutdown
+            with contextlib.suppress(OSError):
+                plain.shutdown(socket.SHUT_WR)
+            plain.detach()
+        self.transport = self.socket = None
         self.closing = True
         if self.parked is not None:
             self.parked.leave(None)
@@ -117,6 +121,10 @@ class Connection(Origin):
         self.out = bytearray()
         self.parser = Parser()
         self.front.forget(self)
+
+    def data_received(self, data: bytes) -> None:
+        self.parser.feed(data)
+        self.came(len(data))
 
     def eof_received(self) -> bool:
         """The client sends no more (`printf ... | nc`), but its commands are still answered.
@@ -138,7 +146,7 @@ class Connection(Origin):
     # Commands
 
     def came(self, size: int) -> None:
-        """Of Receiver: so many bytes lie in the parser."""
+        """Process `size` new bytes in the parser."""
         front = self.front
         front.stats.bytes_in += size
         self.unanswered = self.unanswered + size if self.waiting else size
@@ -486,16 +494,24 @@ class Connection(Origin):
     def _send(self, transport: Transport) -> bool:
         """Write `out`, or put it on hold; whether that was the last of the connection."""
         out = self.out
+        is_small = len(out) < SMALL_OUTPUT_BYTES
+        if is_small and self.writing_paused and not (self.closing or self.has_ended):
+            return False  # each queued write costs the transport hundreds of bytes
         self.out = bytearray()
         front = self.front
         front.stats.bytes_out += len(out)
         if front.reader.holder is not None and front.reader.holder.hold(self, out, len(out)):
             self.owed += 1
             return False
-        if self.closing and self._may_close():
-            transport.write_last(out)
+        is_last = self.closing and self._may_close()
+        if is_last and self.socket is not None and self.socket.family != socket.AF_UNIX:
+            # Send the last answer and the FIN in one packet. Otherwise the client might send
+            # another command in between, and could not know whether it ran.
+            self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+        transport.write(bytes(out) if is_small else out)  # uvloop has a fast path for bytes
+        if is_last:
+            transport.close()
             return True
-        transport.write(out)
         if self.writing_paused and transport.get_write_buffer_size() > bounds.output_bytes_max:
             self.cut()
             return True

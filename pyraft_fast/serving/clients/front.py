@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import resource
 import time
 from collections.abc import Callable
@@ -142,7 +143,12 @@ class Front:
                 client.transport.close()
 
     def forsake_clients(self) -> None:
-        """In a forked child: close its copies of their sockets, without a word to them."""
-        for client in self.clients.values():
-            if client.transport is not None:
-                client.transport.get_extra_info("socket").close()
+        """In a forked child: release its copies of the clients' sockets.
+
+        The loop still owns the descriptor numbers, so they are redirected instead of closed.
+        """
+        with open(os.devnull, "rb") as null:
+            for client in self.clients.values():
+                if client.socket is not None:
+                    os.dup2(null.fileno(), client.socket.fileno(), inheritable=False)
+                    client.socket = None

@@ -29,7 +29,7 @@ class Ports:
     """Lets clients in from construction on. Loop thread only.
 
     `listener` is that of the node's address; `secured` the other one for TLS, if there is one.
-    Raises OSError when no descriptor is left, ConfigError for certificates that cannot be used.
+    Raises ConfigError for certificates that cannot be used.
     """
 
     def __init__(

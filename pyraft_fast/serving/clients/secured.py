@@ -1,17 +1,16 @@
-"""A client's connection with TLS, between the hub's transport and `Connection`."""
+"""A client's connection with TLS, between the loop's transport and `Connection`."""
 
 from __future__ import annotations
 
 import ssl
 from collections.abc import Callable
 
-from pyraft_fast._hub import Stream
 from pyraft_fast.security.lobby import Lobby
 from pyraft_fast.security.tunnel import Tunnel
 from pyraft_fast.serving.clients.connection import Connection
 
 
-class SecuredStream(Tunnel, Stream):
+class SecuredStream(Tunnel):
     """What a `Connection` reads from and writes to. It is made when the handshake is done."""
 
     _above: Connection
@@ -48,8 +47,3 @@ class SecuredStream(Tunnel, Stream):
             connection.came(size)
         if count == 0:
             self._end()
-
-    def write_last(self, data: bytearray) -> None:
-        """Write and close. The other side hears of the end with the last bytes."""
-        self.write(data)
-        self.close()

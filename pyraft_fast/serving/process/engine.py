@@ -12,6 +12,7 @@ import asyncio
 import contextlib
 import logging
 import os
+import signal
 import socket
 import threading
 import time
@@ -297,6 +298,8 @@ class Engine:
             self._loop.close()
 
     def _run(self, loop: asyncio.AbstractEventLoop, service: Service) -> None:
+        # A write to a closed socket must not kill a program that has restored SIGPIPE's default.
+        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGPIPE})
         asyncio.set_event_loop(loop)
         self._ident = threading.get_ident()
         try:

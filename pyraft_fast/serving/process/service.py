@@ -119,8 +119,6 @@ class Service:
         self.door.begin()
         try:
             self.ports = Ports(self.loop, self.front, self.settings, self._listener, self._secured)
-        except OSError as error:
-            self.shard.fail(f"the client port cannot be served: {error.strerror}", 1)
         except ConfigError as error:  # a file has changed since the node began to start
             self.shard.fail(str(error), 1)
         else:

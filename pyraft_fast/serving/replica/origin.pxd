@@ -1,12 +1,11 @@
 cimport cython
 
-from pyraft_fast._hub cimport Receiver
 from pyraft_fast.serving.replica.row cimport Row
 
 cdef object _append, _popleft
 
 
-cdef class Origin(Receiver):
+cdef class Origin:
     cdef readonly Py_ssize_t waiting
     cdef readonly object reads
     cdef readonly Py_ssize_t idle_writes

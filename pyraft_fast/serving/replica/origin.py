@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections import deque
 from typing import Any, Final, TypeAlias
 
-from pyraft_fast._hub import Receiver
 from pyraft_fast.errors import RaftException
 from pyraft_fast.serving.replica.row import Row
 
@@ -22,8 +21,8 @@ EVER: Final = float("-inf")
 Reads: TypeAlias = "deque[tuple[Any, Row, Any]]"  # (group, row, words)
 
 
-class Origin(Receiver):
-    """A connection, an in-process call or a transaction. Only a connection receives bytes."""
+class Origin:
+    """A connection, an in-process call or a transaction."""
 
     def __init__(self) -> None:
         self.waiting = 0  # commands without an answer
