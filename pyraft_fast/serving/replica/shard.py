@@ -471,9 +471,6 @@ class Shard(VersionOwner):
                 path, applier.snapshot_wanted = applier.snapshot_wanted[0], None
                 self._load(path, partial(self._loaded, consensus))
                 take = applier.record  # a short one is in already, and ends a standstill
-            elif taken and self.versions.has_migrated:  # such entries are short, but slow to apply
-                self.versions.has_migrated = False
-                return True
         if not taken:  # also while it is loading: nothing may come behind a snapshot for long
             consensus.release()
         return self._loading is None and not consensus.sleep()
