@@ -74,6 +74,17 @@ def written(method: Method, words: list[Any]) -> list[Any]:
         elif isinstance(word, bool):
             word = int(word)
         elif isinstance(word, (list, tuple, dict)):
-            word = msgspec.json.encode(word)
+            word = msgspec.json.encode(_with_text_keys(word))
         sent.append(word)
     return sent
+
+
+def _with_text_keys(data: Any) -> Any:
+    """JSON has no tuples or booleans as keys, so they are sent as JSON text themselves."""
+    if isinstance(data, dict):
+        keys = [
+            msgspec.json.encode(key).decode() if isinstance(key, tuple | bool) else key
+            for key in data
+        ]
+        return dict(zip(keys, map(_with_text_keys, data.values()), strict=True))
+    return [*map(_with_text_keys, data)] if isinstance(data, list | tuple) else data

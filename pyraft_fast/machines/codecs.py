@@ -192,7 +192,7 @@ class Items(Codec):
         return self.cls([self.item.lift(one, use) for one in data])
 
     def received(self, data: Any) -> Any:
-        return [*map(self.item.received, data)]
+        return tuple(map(self.item.received, data))
 
 
 class Row(Codec):
@@ -216,11 +216,11 @@ class Row(Codec):
         return tuple(item.lift(one, use) for item, one in zip(self.items, data, strict=True))
 
     def received(self, data: Any) -> Any:
-        return [item.received(one) for item, one in zip(self.items, data, strict=True)]
+        return tuple(item.received(one) for item, one in zip(self.items, data, strict=True))
 
 
 class Map(Codec):
-    """A dict. Keys that have parts become JSON text."""
+    """A dict. Keys that are records or sets become JSON text."""
 
     is_mutable = True
 
@@ -249,11 +249,13 @@ class Map(Codec):
         return {self._lift_key(key, use): self.item.lift(one, use) for key, one in data.items()}
 
     def _lift_key(self, key: Any, use: Use) -> Any:
-        is_json = not isinstance(self.key, Scalar) and str(key).startswith(("[", "{"))
-        return self.key.lift(msgspec.json.decode(key) if is_json else key, use)
+        return self.key.lift(msgspec.json.decode(key) if self._is_json(key) else key, use)
+
+    def _is_json(self, key: Any) -> bool:
+        return not isinstance(self.key, Scalar) and type(key) is str and key.startswith(("[", "{"))
 
     def received(self, data: Any) -> Any:
-        keys = map(self.key.received, data) if isinstance(self.key, Scalar) else data
+        keys = [key if self._is_json(key) else self.key.received(key) for key in data]
         return dict(zip(keys, map(self.item.received, data.values()), strict=True))
 
 
@@ -324,7 +326,7 @@ class Record(Codec):
         for slot, codec in self.fields:
             if slot.stored_name in data:
                 data[slot.stored_name] = codec.received(data[slot.stored_name])
-        return [*data.values()] if self.is_array else data
+        return tuple(data.values()) if self.is_array else data
 
 
 class Choice(Codec):

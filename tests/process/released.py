@@ -1,6 +1,6 @@
-"""The version that was released, beside today's: taken from the history, and built once.
+"""Earlier releases, next to today's: taken from the history, and built once.
 
-Its Cython modules are enough; what mypyc compiles runs from its sources.
+Their Cython modules are enough; what mypyc compiles runs from its sources.
 """
 
 from __future__ import annotations
@@ -18,7 +18,8 @@ import pytest
 
 from tests.process.cluster import ROOT
 
-RELEASED: Final = "02851c3"
+RELEASED: Final = "02851c3"  # agreement level 1
+PREVIOUS: Final = "147e794"  # level 2
 PARTS: Final = ("pyraft_fast", "ext")
 BUILD: Final = """
 import glob, os
@@ -46,24 +47,24 @@ setup(
 """
 
 
-def released() -> dict[str, str]:
+def released(commit: str = RELEASED) -> dict[str, str]:
     """The environment in which nodes run that version. Skips the test where it is not there."""
     place = Path(sys.prefix) / "released"
     place.mkdir(exist_ok=True)
-    folder = place / f"{RELEASED}-{sysconfig.get_config_var('SOABI')}"
+    folder = place / f"{commit}-{sysconfig.get_config_var('SOABI')}"
     with (place / "lock").open("w") as lock:  # tests run side by side
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not folder.exists():
-            _build(folder)
+            _build(commit, folder)
     return {"PYTHONPATH": str(folder)}
 
 
-def _build(folder: Path) -> None:
+def _build(commit: str, folder: Path) -> None:
     found = subprocess.run(
-        ["git", "archive", RELEASED, *PARTS], cwd=ROOT, capture_output=True, check=False
+        ["git", "archive", commit, *PARTS], cwd=ROOT, capture_output=True, check=False
     )
     if found.returncode:
-        pytest.skip(f"the history with {RELEASED} is not here: {found.stderr.decode()[:200]}")
+        pytest.skip(f"the history with {commit} is not here: {found.stderr.decode()[:200]}")
     making = folder.with_suffix(".new")
     shutil.rmtree(making, ignore_errors=True)
     making.mkdir()

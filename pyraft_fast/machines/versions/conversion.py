@@ -83,7 +83,7 @@ class Conversion:
 
         self._databases.change(self._table.title, MIGRATE, put)
         self.cursor = max(self.cursor, cursor)
-        if cursor == END:
+        if cursor == END and self._ahead.data:
             self._databases.change(self._ahead.number, MIGRATE, Store.flush)
 
     def _names(self, end: int) -> Iterator[str]:

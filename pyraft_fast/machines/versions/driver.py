@@ -175,7 +175,12 @@ class Driver:
         )
 
     def _fork(self, function: Callable[[], Iterable[Any]]) -> Forked:
-        return Forked(function, self._cluster.folder)
+        def detached() -> Iterable[Any]:
+            work = self._lineage.work  # the child has no event loop and no readers to wake
+            work.store.chores.wake = work.feed = None
+            return function()
+
+        return Forked(detached, self._cluster.folder)
 
     def _save(self, path: str, waits: bool) -> Job:
         saved = Future(("snapshot",))

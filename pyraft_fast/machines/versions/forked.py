@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import logging
 import os
 import signal
 import tempfile
@@ -73,6 +74,7 @@ def _run(function: Callable[[], Iterable[Any]], file: IO[bytes], parent: int) ->
 
     try:
         gc.disable()  # a collection would copy every page that it marks
+        logging.disable()  # its files are closed below
         os.nice(NICENESS)
         signal.set_wakeup_fd(-1)
         for number in map(int, os.listdir("/proc/self/fd")):
@@ -84,8 +86,8 @@ def _run(function: Callable[[], Iterable[Any]], file: IO[bytes], parent: int) ->
             for value in function():
                 put("value", value)
             put("end", None)
-        except CommandError as error:
-            put("error", str(error))
+        except Exception as error:
+            put("error", str(error) if isinstance(error, CommandError) else repr(error))
         file.flush()
     finally:
         os._exit(0)

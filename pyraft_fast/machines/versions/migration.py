@@ -23,7 +23,10 @@ CHUNK_BYTES: Final = 128 * KIB
 
 def swap(databases: Databases, one: str, other: str) -> None:
     """Exchange the contents of two stores in constant time."""
-    databases.change(one, MIGRATE, lambda store: databases.change(other, MIGRATE, store.exchange))
+    if databases.enter(one).data or databases.enter(other).data:
+        databases.change(
+            one, MIGRATE, lambda store: databases.change(other, MIGRATE, store.exchange)
+        )
 
 
 def _size(stored: Any) -> int:
@@ -170,7 +173,6 @@ class Migration:
 
     def export(self) -> Iterator[tuple[str, list[Any]]]:
         """Migrate everything, which only a forked copy may do, and yield the stores in chunks."""
-        self._work.feed = None
         self.run(0, is_alone=True)
         conversions = {table.title: table.conversion for table in self.release.tables.values()}
         for store in stores_of(self._work.databases, self._lineage.name):

@@ -1,0 +1,141 @@
+"""Schemas and migrations, step by step."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import make_dataclass
+from typing import Any, Literal
+
+import pytest
+
+from pyraft_fast import converts
+from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.machines.versions.catalog import Entry
+from pyraft_fast.machines.versions.conversion import END
+from pyraft_fast.machines.versions.steps import step_words
+from tests.machines.bench import Bench, machine
+from tests.machines.seats import First, OldSeat, Second, Third
+
+
+def record(*fields: Any) -> Any:
+    return make_dataclass("Record", fields)
+
+
+def filled() -> Bench:
+    run = Bench(First).migrate()
+    run.command("seats.fill", 0, 300)
+    return run
+
+
+def step(run: Bench, *words: Any) -> None:
+    entry = step_words(run.lineage, "migrate", *words)
+    for _ in range(2):  # a step that is proposed twice runs once
+        run.versions.apply(run.node, entry)
+
+
+def switch(run: Bench) -> None:
+    step(run, "switch", Entry(2, run.lineage.newest.schema).encode(), {}, 10, False)
+
+
+@pytest.mark.parametrize(
+    ("old", "value", "new", "message"),
+    [
+        (record(("a", int, 0)), {}, record(("b", int, 0)), r"t\[\].a is stored, but no longer"),
+        (record(), {}, record(("b", int)), r"t\[\].b is declared, but not stored"),
+        (list[int], [], list[str], "stored as int, but declared as str"),
+        (int, 1, int | None, r"stored as int, but declared as int \| None"),
+        (Literal["a", "b"], "a", Literal["a"], "declared as 'a'"),
+        (record(), {}, record(("b", int, 0)), ""),
+        (list[int], [], list[int | None], ""),
+    ],
+)
+@pytest.mark.parametrize("version", [0, 2])
+def test_changed_types_are_noticed(
+    old: Any, value: Any, new: Any, message: str, version: int
+) -> None:
+    before = Bench(machine({"t": dict[str, old]})).migrate()
+    before(lambda m: m.t.update(a=value))
+    run = Bench(machine({"t": dict[str, new]}, version=version), before=before)
+    if message:
+        with pytest.raises(CommandError, match=message):
+            run.migrate()
+        assert run.lineage.entry == before.lineage.entry
+    else:
+        assert run.migrate().lineage.entry.schema == run.lineage.newest.schema
+
+
+def text(old: int) -> str:
+    return f"<{old}>"
+
+
+def test_fields_are_converted_or_dropped_but_never_forgotten() -> None:
+    old = Bench(machine({"t": dict[str, int], "n": int})).migrate()
+    old(lambda m: (m.t.update(a=1), setattr(m, "n", 5)))
+    body = {"step": converts("label", source="n")(text)}
+    with pytest.raises(CommandError, match=r"drops=\['t'\]"):
+        Bench(machine({"label": str}, body, version=2), before=old).migrate()
+    with pytest.raises(CommandError, match="lacks version 2"):
+        Bench(machine({"label": str}, body, version=3, drops=["t"]), before=old).migrate()
+    run = Bench(machine({"label": str}, body, version=2, drops=["t"]), before=old).migrate()
+    left = {one.number: dict(one.data) for one in run.store.databases.others() if one.data}
+    assert left.keys() == {"@machines", "m"}
+    assert left["m"] == {"@version": 2, "label": "<5>"}
+    again = machine({"label": str}, {"step": converts("label")(text)}, version=3)
+    with pytest.raises(CommandError, match="text does not fit the data"):
+        Bench(again, before=run).migrate()
+
+
+def test_each_item_is_converted_once_between_commands_and_restarts() -> None:
+    dice, old = random.Random(5), filled()
+    old(lambda m: m.seats.expire("s0", 60))
+    model = {f"s{number}": 100 * number for number in range(300)}
+    run = Bench(Second, before=old)
+    switch(run)
+    for part in range(1, 17):
+        for id in (f"s{dice.randrange(1, 400)}" for _ in range(20)):
+            if dice.random() < 0.3:
+                run(lambda m, id=id: m.places.pop(id, None))
+                model.pop(id, None)
+            else:
+                run.command("seats.add", id, 1)
+                model[id] = model.get(id, 0) + 1
+        run = Bench(Second, before=run) if part % 3 == 0 else run
+        step(run, "convert", "places", END * part // 16)
+        assert run(lambda m: [(id, one.cents) for id, one in m.places.items()]) == [*model.items()]
+        assert run(lambda m: [one.cents for one in m.by_price.values()]) == sorted(model.values())
+    assert not run.lineage.entry.converting
+    assert run(lambda m: m.places.seconds_left("s0")) == 60
+
+
+def test_an_item_that_cannot_be_converted_holds_up_only_itself() -> None:
+    run = Bench(Second, before=filled())
+    run(lambda m: m.seats.update(odd=OldSeat(-1)))  # after the rehearsal
+    switch(run)
+    step(run, "convert", "places", END)
+    assert run.command("seats.cents", "s2") == [200]
+    with pytest.raises(CommandError, match=r"to_cents cannot convert seats.places\['odd'\]"):
+        run.command("seats.cents", "odd")
+    run(lambda m: m.places.__delitem__("odd"))
+    assert not run.migrate().lineage.entry.converting
+
+
+def test_a_caller_gets_its_own_meaning_or_is_refused() -> None:
+    run = Bench(Third, before=filled())
+    with pytest.raises(TryAgain, match="seats has version 1"):
+        run.command("seats.add@3", "s1", 1)
+    assert run.command("seats.cents@1", "s1") == [100]
+    run.migrate()  # two releases at once
+    for words in (["seats.add@2", "s1", 950], ["seats.fill", 0, 1], ["seats.dearest"]):
+        with pytest.raises(CommandError, match="seats has version 3; upgrade the caller"):
+            run.command(*words)
+    assert run.command("seats.cents@1", "s1") == [100]
+
+
+def test_other_machines_reach_only_the_class_in_charge() -> None:
+    run = Bench(machine({}), Second, before=filled())
+    assert type(run(lambda m: m.other(Second))) is First
+    for words in run.versions.entries_at_once(run.versions.lineages["seats"]):
+        run.versions.apply(run.node, words)
+    assert type(run(lambda m: m.other(Second))) is Second
+    with pytest.raises(TryAgain, match="calls version 1 of seats, which has version 2"):
+        run(lambda m: m.other(First))

@@ -1,0 +1,59 @@
+"""A cluster of the previous release is upgraded node by node, with typed machines in use."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from pyraft_fast.client import Client
+from tests.machines.journal import Journal
+from tests.process.cluster import PATIENT, ROOT, Cluster, Node, eventually
+from tests.process.released import PREVIOUS, released
+from tests.process.test_releases import ask, refusal
+from tests.process.test_upgrades import Writer
+from tests.samples import IS_LONG
+
+
+@pytest.mark.timeout(600)  # the release may have to be built first
+def test_nodes_of_both_releases_store_the_same_until_the_upgrade_is_final(tmp_path: Path) -> None:
+    made = Cluster(tmp_path, 3, [str(ROOT / "tests" / "machines" / "journal.py")])
+    old = released(PREVIOUS)
+
+    def swap(node: Node, env: dict[str, str]) -> None:
+        assert node.stop() == 0
+        node.env = env
+        node.start()
+        made.wait_ready()
+        done = writer.done["journal.note"]
+        eventually(lambda: writer.done["journal.note"] > done + 6, what=made.tails)
+        with Client(node.addr) as client:
+            assert client[Journal].note("typed") == client[Journal].count("typed")
+
+    try:
+        for node in made.nodes:
+            node.env = old
+        first, second, third = made.start("--digests", "all", *PATIENT).nodes
+        writer = Writer(made.nodes, "journal.note raw", "incr sum", "hset hash:# a b")
+        try:
+            swap(first, {})
+            eventually(lambda: "older release (2, 3)" in refusal(first, "RAFT.UPGRADE"))
+            for env in ({}, old, {}) if IS_LONG else ({},):
+                swap(second, env)
+                swap(third, env)
+            assert {node.info()["raft_level"] for node in made.nodes} == {"2"}
+            assert eventually(lambda: ask(first, "RAFT.UPGRADE")) == 3
+            swap(first, {})
+        finally:
+            writer.stop()
+        for node in made.nodes:
+            extra = ask(node, "journal.count", "raw") - writer.done["journal.note"]
+            assert 0 <= extra <= writer.unknown["journal.note"]
+            assert 0 <= int(ask(node, "GET", "sum")) - writer.done["incr"] <= writer.unknown["incr"]
+            assert ask(node, "RAFT.VERSIONS")["machines"]["journal"]["version"] == 2
+            assert node.info()["raft_digests_differing"] == ""
+            assert "[ERROR]" not in node.text()
+            assert "other code" not in node.text()
+        assert not writer.refusals("journal.note")
+    finally:
+        made.cleanup()
