@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import random
 import re
 import subprocess
@@ -22,7 +21,6 @@ import redis
 from pyraft_fast import RaftNode
 from pyraft_fast.client import Client
 from pyraft_fast.errors import RaftException
-from pyraft_fast.machines.versions.catalog import entry_of
 from tests.machines.seats import EURO, RELEASES, First, Renamed, Seat, Second, Third
 from tests.process.cluster import ROOT, Node, cluster, eventually, free_port, moment
 from tests.samples import IS_LONG, THINK_SECONDS, sample
@@ -39,9 +37,11 @@ def program(folder: Path, kind: type) -> list[str]:
     path = folder / f"{kind.__name__.lower()}.py"
     if not path.exists():
         path.write_text(
-            f"import sys\nsys.path.append({str(ROOT)!r})\n"
+            f"import sys, time\nsys.path.append({str(ROOT)!r})\n"
             "from pyraft_fast import raft\nfrom tests.machines import seats\n"
-            f"raise SystemExit(raft.make_default_node(machines=[seats.{kind.__name__}]).run())\n"
+            f"node = raft.make_default_node(machines=[seats.{kind.__name__}])\n"
+            "node.worker.handler['cpu'] = [lambda node, words: time.thread_time(), 'a', 0, 0]\n"
+            "raise SystemExit(node.run())\n"
         )
     return [str(path)]
 
@@ -230,30 +230,31 @@ def test_a_pinned_name_needs_the_permission_of_its_command(tmp_path: Path) -> No
 @pytest.mark.timeout(900)
 def test_a_million_items_cost_nobody_a_pause(tmp_path: Path) -> None:
     """Measures the CPU time of the serving thread, so that a busy machine does not count."""
-    addr, count = f"127.0.0.1:{free_port()}", 1_000_000
-    with RaftNode("1", addr, folder=tmp_path, machines=[First]) as node:
-        for start in range(0, count, 10_000):
-            node.sync[First].fill(start, start + 10_000)
-    for version in (2, 3):
-        node = RaftNode("1", addr, folder=tmp_path, machines=[RELEASES[version]])
-        node.worker.handler["cpu"] = [lambda node, words: time.thread_time(), "a", 0, 0]
-        gc.collect()
-        node.start()
-        try:
-            began, times = time.monotonic(), [node.request("cpu")]
+    with cluster(tmp_path, 1, program=program(tmp_path, First)) as made:
+        (node,) = made.nodes
+        for start in range(0, 1_000_000, 10_000):
+            ask(node, "seats.fill", start, start + 10_000)
+        pauses = []
+        for version in (2, 3):
+            deploy(node, RELEASES[version])
+            eventually(lambda: ask(node, "seats.cents", "s7"))
+            pauses.append(longest_pause(node, version))
+        assert max(pauses) < 0.1
 
-            def is_done(node: RaftNode = node, times: list[float] = times) -> bool:
-                times.append(node.request("cpu"))
-                lineage = node.machines.versions.lineages["seats"]
-                entry = entry_of(node.store.databases, "seats")
-                is_busy = entry.converting or entry.spare
-                return entry.version == lineage.newest.version and not is_busy
 
-            eventually(is_done, 400, poll_seconds=0.002)
-            pause = max(after - before for before, after in pairwise(times))
-            print(f"version {version}: {time.monotonic() - began:.1f} s, pause {pause:.3f} s")
-            assert pause < 0.1
-            assert node.request("seats.cents", "s7", "s999999") == [700, 99_999_900]
-        finally:
-            node.shutdown()
-            node.join()
+def longest_pause(node: Node, version: int) -> float:
+    """Ask until a migration is over; returns the most CPU seconds between two answers."""
+    began, times = time.monotonic(), []
+
+    def is_done() -> bool:
+        times.append(float(client.execute_command("cpu")))
+        seats = client.execute_command("RAFT.VERSIONS")["machines"]["seats"]
+        times.append(float(client.execute_command("cpu")))
+        return seats["version"] == version and not seats["migration"]
+
+    with node.client(protocol=3) as client:
+        eventually(is_done, 400, poll_seconds=0.005)
+        assert client.execute_command("seats.cents", "s7", "s999999") == [700, 99_999_900]
+    pause = max(after - before for before, after in pairwise(times))
+    print(f"version {version}: {time.monotonic() - began:.1f} s, longest pause {pause:.3f} s")
+    return pause

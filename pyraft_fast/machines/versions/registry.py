@@ -165,6 +165,7 @@ class Registry(MachineVersions):
                 *({(at, one.code) for at, one in known.items()} for known in offers.values())
             )
             doing = [f"converting {one}: {at / END:.0%}" for one, at in entry.converting.items()]
+            doing += ["freeing old data"] if entry.spare else []
             conflict = self.lineages[name].conflict if name in self.lineages else ""
             machines[name] = {
                 "version": version,
