@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import importlib
 import random
+import re
+import sys
 from dataclasses import make_dataclass
+from pathlib import Path
 from typing import Any, Literal
 
 import pytest
@@ -13,6 +17,8 @@ from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines.versions.catalog import Entry
 from pyraft_fast.machines.versions.conversion import END
 from pyraft_fast.machines.versions.steps import step_words
+from pyraft_fast.testing import Cluster
+from pyraft_fast.worker.waiting import Wait
 from tests.machines.bench import Bench, machine
 from tests.machines.seats import First, OldSeat, Second, Third
 
@@ -139,3 +145,42 @@ def test_other_machines_reach_only_the_class_in_charge() -> None:
     assert type(run(lambda m: m.other(Second))) is Second
     with pytest.raises(TryAgain, match="calls version 1 of seats, which has version 2"):
         run(lambda m: m.other(First))
+
+
+def test_conditions_wait_for_the_switch_and_followers_for_the_last_item() -> None:
+    run = Bench(Second, before=filled())
+    until = run.node.machines.reading(Second, lambda m: m.places["s1"].cents, (None, None))
+    whole = run.node.machines.reading(Second, lambda m: len(m.places))
+    assert isinstance(until(), Wait)
+    run.store.notes.ask(dict.fromkeys(until().keys))
+    switch(run)
+    assert run.store.notes.take_hits()
+    assert until() == 100
+    with pytest.raises(TryAgain):
+        whole()
+    run.migrate()
+    assert whole() == 300
+
+
+def test_the_releases_of_the_manual(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    page = (Path(__file__).parents[2] / "docs" / "upgrading.md").read_text()
+    names = ("v1", "v2", "v3", "with_total")
+    for name, code in zip(names, re.findall(r"(?s)```python\n(.*?)```", page), strict=False):
+        (tmp_path / f"{name}.py").write_text(code)
+    monkeypatch.syspath_prepend(tmp_path)
+    v1, v2, v3, with_total = map(importlib.import_module, names)
+    try:
+        with Cluster(v1.Seats) as cluster:
+            cluster[v1.Seats].sell("a", 9.5, "ann")
+            cluster.upgrade(v2.Seats)
+            cluster[v2.Seats].sell("b", 950, "bob")
+            assert (
+                Bench(with_total.Seats, before=cluster.node).migrate()(lambda m: m.revenue) == 1900
+            )
+            cluster.upgrade(v3.Seats)
+            cluster[v3.Seats].cancel("a")
+            seats = Bench(v3.Seats, before=cluster.node)(lambda m: m.seats.values())
+            assert seats == [v1.Seat(9.5), v1.Seat(9.5, "bob")]
+    finally:
+        for name in names:
+            del sys.modules[name]
