@@ -14,7 +14,9 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from itertools import compress
+from operator import ne
 from typing import Any, Final
 
 import msgspec
@@ -260,6 +262,13 @@ class Form:
             with contextlib.suppress(msgspec.ValidationError):
                 return list(map(self._decode, stored))
         return list(map(self.fetch, stored))
+
+    def suspects(self, values: dict[str, Any], stored: list[Any]) -> Iterable[str]:
+        """The names of values that may differ from what is stored, found in one quick pass."""
+        if not self._lowers:
+            with contextlib.suppress(TypeError, ValueError, OverflowError):  # `keep` reports them
+                return list(compress(values, map(ne, map(self._encode, values.values()), stored)))
+        return values
 
 
 def _equal(one: Any, other: Any) -> bool:

@@ -17,11 +17,12 @@ from sortedcontainers import SortedList  # type: ignore[import-untyped]
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines.codecs import Codec, Record, Scalar
 from pyraft_fast.machines.forms import Form
-from pyraft_fast.machines.state import GONE, StoredDict
+from pyraft_fast.machines.state import StoredDict
 from pyraft_fast.machines.views import STEP_ITEMS, View
 
 V = TypeVar("V")
 Entry = tuple[Any, ...]  # the indexed fields of an item, then its name
+SHARDS: Final = 61  # one dict with a million entries would take 100 ms to grow
 NUMBERS: Final = (kinds.IntType, kinds.FloatType, kinds.BoolType)
 
 
@@ -137,11 +138,10 @@ def _bound(given: Any) -> Entry:
     return bound
 
 
-def _release(entries: dict[str, Entry]) -> bool:
+def _release(shards: list[dict[str, Entry]], entries: Any) -> bool:
     """A chore that frees an index in steps."""
-    for _ in range(min(len(entries), 10 * STEP_ITEMS)):
-        entries.popitem()
-    return bool(entries)
+    del shards[-1:], entries[-STEP_ITEMS:]
+    return bool(shards or entries)
 
 
 class Order(View):
@@ -151,11 +151,14 @@ class Order(View):
         super().__init__(table)
         self._getters = [attrgetter(field) for field in fields]
         self._sorted = SortedList()
-        self._entries: dict[str, Entry] = {}
+        self._shards: list[dict[str, Entry]] = [{} for _ in range(SHARDS)]  # entries by name
 
     def _clear(self) -> None:
-        self.table.store.chores.add(partial(_release, self._entries))
-        self._sorted, self._entries = SortedList(), {}
+        self.table.store.chores.add(partial(_release, self._shards, self._sorted))
+        self._sorted, self._shards = SortedList(), [{} for _ in range(SHARDS)]
+
+    def _shard(self, name: str) -> dict[str, Entry]:
+        return self._shards[hash(name) % SHARDS]
 
     def _entry(self, name: str, value: Any) -> Entry | None:
         try:
@@ -163,7 +166,7 @@ class Order(View):
         except AttributeError:  # a member of a union that lacks the field
             return None
         for one in fields:
-            if one is None or one is GONE or one != one:
+            if one is None or one != one:
                 return None
         return (*map(_comparable, fields), name)
 
@@ -177,14 +180,15 @@ class Order(View):
                 entry = self._entry(name, table.form.fetch(stored))
             except Exception:  # commands that fetch this item report the error
                 entry = None
-        old = self._entries.get(name)
+        shard = self._shard(name)
+        old = shard.get(name)
         if old != entry:
             if old is not None:
                 self._sorted.remove(old)
             if entry is None:
-                del self._entries[name]
+                del shard[name]
             else:
-                self._entries[name] = entry
+                shard[name] = entry
                 self._sorted.add(entry)
 
     def _range(self, low: Any, high: Any) -> tuple[Entry, Entry, set[str], list[Entry]]:
@@ -194,7 +198,7 @@ class Order(View):
         self._complete()
         first, last = _bound(low), (*_bound(high), _Top())
         held = {*table.held, *table.changes}
-        entries = (self._entry(name, table.fetch(name)) for name in held)
+        entries = (self._entry(name, table.fetch(name)) for name in held if table.has(name))
         return first, last, held, [one for one in entries if one and first < one < last]
 
     def names(self, low: Any, high: Any, limit: int | None, reverse: bool) -> list[str]:
@@ -212,5 +216,5 @@ class Order(View):
         if self.table.store.has_due:
             return len(self.names(low, high, None, False))
         stored: int = max(0, self._sorted.bisect_left(last) - self._sorted.bisect_left(first))
-        stale = sum(first < self._entries.get(name, ()) < last for name in held)
+        stale = sum(first < self._shard(name).get(name, ()) < last for name in held)
         return stored - stale + len(own)

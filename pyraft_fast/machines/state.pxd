@@ -46,6 +46,7 @@ cdef class Part:
     cdef public dict deadlines
     cdef public set removed
     cdef public set updated
+    cdef public list scanned
     cdef public list views
     cdef public object conversion
     cdef public object key

@@ -26,14 +26,15 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines.forms import Form, explained
 from pyraft_fast.machines.table import Table
 from pyraft_fast.machines.views import Spellings, View
+from pyraft_fast.worker.data.agreement import MACHINES_LEVEL
 
 if TYPE_CHECKING:
     from pyraft_fast.worker.data.store import Store
 
 GONE: Final = object()  # in place of a value that was removed
 NONE: Final = object()  # in place of an argument that was not given
-EXACT_LEVEL: Final = 3  # of the agreement; below it, commands behave as in release 147e794
 NUMBERS: Final = (int, float, Decimal)
+RAW_VALUES: Final[Any] = vars(dict)["values"]  # `dict.values` takes only exact dicts in Cython
 MANY_ITEMS: Final = 1000
 
 
@@ -51,7 +52,7 @@ class Work:
         self.command = ""
         self.is_open = False
         self.is_write = False
-        self.is_exact = True  # the agreement has reached EXACT_LEVEL
+        self.is_exact = True  # false below level 3, where commands act as in release 147e794
         self.walk_max = 0  # items of a table that the command may walk; 0 sets no limit
         self.views: dict[str, list[View]] = {}  # by the title of their table
         self.is_early = False  # the cluster may not know yet where the state of machines lies
@@ -64,7 +65,7 @@ class Work:
         self.command = command
         self.is_write = is_write
         self.looks = [] if may_wait else None
-        self.is_exact = self.store.level >= EXACT_LEVEL
+        self.is_exact = self.store.level >= MACHINES_LEVEL
         self.is_open = True
 
     def end(self) -> None:
@@ -134,6 +135,7 @@ class Part:
         self.deadlines: dict[str, int | None] = {}  # in ms of the log's clock
         self.removed: set[str] = set()  # if they are set again, they move to the end
         self.updated: set[str] = set()  # read first, so that setting them keeps their expiry
+        self.scanned: list[Any] | None = None  # what `held` was made from, if that is all items
         self.views = work.views.setdefault(title, [])
         self.conversion: Any = None  # while some items still have an earlier version's type
         self.key: Any = title  # what callers wait for who have looked at all items
@@ -157,6 +159,7 @@ class Part:
     def forget(self) -> None:
         """The command is done."""
         self.is_used = False
+        self.scanned = None
         if self.held:
             self.held.clear()
             self.set_names.clear()
@@ -248,7 +251,10 @@ class Part:
 
     def settle(self) -> None:
         """Find which values are others than they were. Raises CommandError as `kept`."""
-        for name, value in self.held.items():
+        held = self.held
+        if self.scanned is not None and not (self.changes or self.set_names):
+            held = {name: held[name] for name in self.form_of("").suspects(held, self.scanned)}
+        for name, value in held.items():
             is_set = name in self.set_names
             before = None if is_set else self.before(name)
             form = self.form_of(name)
@@ -520,15 +526,20 @@ class StoredDict(Part):
         is_touched = self.held or self.changes or self.conversion is not None
         if is_touched or len(names) < MANY_ITEMS or not self.work.is_exact:
             return [self.fetch(name) for name in names]
+        if self.is_simple or len(names) < len(self.data):  # strings may be packed; some are due
+            stored = [lying(self.data, name) for name in names]
+        else:
+            stored = list(RAW_VALUES(self.data))
         collects = gc.isenabled()
         gc.disable()  # the collector would walk the growing list again and again
         try:
-            values = self.form.fetch_all([lying(self.data, name) for name in names])
+            values = self.form.fetch_all(stored)
         finally:
             if collects:
                 gc.enable()
         if not self.form.is_fixed:
             self.held.update(zip(names, values, strict=True))
+            self.scanned = stored
         return values
 
     def items(self) -> list[tuple[Any, Any]]:

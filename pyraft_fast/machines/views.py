@@ -10,8 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
+from pyraft_fast._elements import HashOrder
 from pyraft_fast.errors import TryAgain
 
+END: Final = 1 << 32  # of a cursor, which runs through the hashes of the names
+READ_NAMES: Final = 1 << 14  # hashed at a time
 STEP_ITEMS: Final = 1000  # a few milliseconds
 READ_ITEMS_MAX: Final = 10_000  # that a read adds to a view before it gives up
 
@@ -21,7 +24,9 @@ class View:
 
     def __init__(self, table: Any) -> None:
         self.table = table
-        self._unread: list[str] | None = None  # None until the view is started
+        self._is_started = False
+        self._cursor = END
+        self._hashes = HashOrder()
         table.views.append(self)
 
     def _clear(self) -> None:
@@ -34,36 +39,43 @@ class View:
 
     def stop(self) -> None:
         """Follow the table no longer, since its contents were replaced."""
-        if self._unread is not None:
-            self._unread = None
+        if self._is_started:
+            self._is_started, self._cursor = False, END
             self._clear()
 
     def start(self) -> None:
         """Build the view in the node's spare time."""
-        if self._unread is None:
-            self._unread = list(self.table.data)
-            if self._unread:
+        if not self._is_started:
+            self._is_started = True
+            if self.table.data:
+                self._cursor, self._hashes = 0, HashOrder()
                 self.table.store.chores.add(self._step)
 
     def _step(self) -> bool:
-        if self._unread:
-            names = self._unread[-STEP_ITEMS:]
-            del self._unread[-STEP_ITEMS:]
-            self.update(names)
-        return bool(self._unread)
+        data = self.table.data
+        if self._cursor < END and self._hashes.read(data, READ_NAMES):
+            page = self._hashes.page(data, self._cursor, STEP_ITEMS) if data else (0, [])
+            if page is not None:
+                self._cursor = page[0] or END
+                self.update(page[1])
+            if self._cursor == END:
+                self._hashes = HashOrder()  # frees its memory
+        return self._cursor < END
 
     def update(self, names: Iterable[str]) -> None:
         """These items have changed in the store."""
-        if self._unread is not None:
+        if self._is_started:
             for name in names:
                 self._refresh(name)
 
     def _complete(self) -> None:
         """Build what is missing. A read gets TryAgain if that would stall the node."""
         self.start()
-        table, left = self.table, len(self._unread or ())
+        table, left = self.table, len(self.table.data) * (END - self._cursor) // END
         if left > READ_ITEMS_MAX and not table.work.is_write and table.store.chores.wake:
-            raise TryAgain(f"this node is still indexing {table.title}: {left:,} items are left")
+            raise TryAgain(
+                f"this node is still indexing {table.title}: about {left:,} items are left"
+            )
         while self._step():
             continue
 

@@ -15,8 +15,8 @@ import pytest
 from pyraft_fast import converts
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines.versions.catalog import Entry
-from pyraft_fast.machines.versions.conversion import END
 from pyraft_fast.machines.versions.steps import step_words
+from pyraft_fast.machines.views import END
 from pyraft_fast.testing import Cluster
 from pyraft_fast.worker.waiting import Wait
 from tests.machines.bench import Bench, machine

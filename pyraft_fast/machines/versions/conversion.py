@@ -17,11 +17,10 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines.forms import Form, explained
 from pyraft_fast.machines.shape import Step
 from pyraft_fast.machines.state import StoredDict
+from pyraft_fast.machines.views import END, READ_NAMES
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.upgrading import MIGRATE
 
-END: Final = 1 << 32  # the cursor of a finished conversion
-READ_NAMES: Final = 1 << 14  # hashed at a time: a few milliseconds
 PAGE_NAMES: Final = 128
 
 

@@ -24,11 +24,11 @@ from urllib.parse import quote
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines.versions.catalog import Entry
-from pyraft_fast.machines.versions.conversion import END
 from pyraft_fast.machines.versions.forked import Forked
 from pyraft_fast.machines.versions.lineage import Lineage, Release
 from pyraft_fast.machines.versions.migration import ITEMS_MAX, Migration
 from pyraft_fast.machines.versions.steps import step_words
+from pyraft_fast.machines.views import END
 from pyraft_fast.worker.upgrading import MIGRATE, Cluster
 
 Job: TypeAlias = Generator[float, None, None]

@@ -180,9 +180,9 @@ class Migration:
             conversion = conversions.get(title)
             for name, stored in () if title in self.dropped else store.data.pairs():
                 value = stored if conversion is None else conversion.current(name, stored)
-                chunk.append([name, value, store.deadlines.get(name)])
+                chunk += [name, value, store.deadlines.get(name)]
                 size += len(name) + _size(value)
-                if len(chunk) == ITEMS_MAX or size > CHUNK_BYTES:
+                if len(chunk) == 3 * ITEMS_MAX or size > CHUNK_BYTES:
                     yield title, chunk
                     chunk, size = [], 0
             yield title, chunk

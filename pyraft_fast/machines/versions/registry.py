@@ -9,11 +9,11 @@ from typing import Any
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines.state import Work
 from pyraft_fast.machines.versions import catalog
-from pyraft_fast.machines.versions.conversion import END
 from pyraft_fast.machines.versions.driver import Driver
 from pyraft_fast.machines.versions.lineage import Lineage
 from pyraft_fast.machines.versions.migration import Migration
 from pyraft_fast.machines.versions.steps import Steps, step_words
+from pyraft_fast.machines.views import END
 from pyraft_fast.worker.data.agreement import MACHINES, MACHINES_LEVEL
 from pyraft_fast.worker.upgrading import MIGRATE, Cluster, MachineVersions, Note, Offer
 

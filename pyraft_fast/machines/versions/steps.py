@@ -12,9 +12,9 @@ from typing import Any, Final
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines.state import TooManyItems, Work
 from pyraft_fast.machines.versions.catalog import Entry, decode, entry_of, stored_version
-from pyraft_fast.machines.versions.conversion import END
 from pyraft_fast.machines.versions.lineage import Lineage
 from pyraft_fast.machines.versions.migration import ITEMS_MAX, Migration, swap
+from pyraft_fast.machines.views import END
 from pyraft_fast.worker.data.agreement import MACHINES, read_value
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.upgrading import MIGRATE
@@ -108,10 +108,13 @@ class Steps:
     # Replacing the state by one that the leader has computed
 
     def load(self, title: str, items: list[Any]) -> Entry:
-        """Add items to the next contents of a store."""
+        """Add items to the next contents of a store.
+
+        They come as one flat list, because a list for each would set off full garbage collections.
+        """
 
         def put(store: Store) -> None:
-            for name, stored, deadline in items:
+            for name, stored, deadline in zip(items[::3], items[1::3], items[2::3], strict=True):
                 store.load_thawed(name, stored, deadline)
 
         self._databases.change(title + SPARE, MIGRATE, put)

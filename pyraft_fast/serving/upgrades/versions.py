@@ -155,6 +155,7 @@ class Versions:
         self._asked_level = 1
         self._warned: set[str] = set()
         self.folder = folder
+        self.has_migrated = False  # a step was applied; the shard resets it
         machines = getattr(host, "machines", None)
         self.machines: MachineVersions = (
             MachineVersions() if machines is None else machines.versions
@@ -634,6 +635,7 @@ class Versions:
             raise Unable(self.host.store.version, f"machine {machine!r}", meaning, is_begun=True)
         if machine:
             self.used[f"{machine}.{MIGRATE}"] = int(version)
+        self.has_migrated = True
         return function
 
     def is_settling(self, is_young: bool) -> bool:
