@@ -29,7 +29,7 @@ from pyraft_fast.errors import RaftException, StorageError
 from pyraft_fast.future import Future
 from pyraft_fast.limits import MIB, SNAPSHOT_ENTRIES_MAX
 from pyraft_fast.link.policy import run_as_batch
-from pyraft_fast.storage.disk import FULL
+from pyraft_fast.storage.disk import FULL, OS_DISK
 from pyraft_fast.storage.names import TEMPORARY
 from pyraft_fast.storage.snapshot import Meta, snapshot_path, write_snapshot
 
@@ -237,8 +237,14 @@ def tell_all(waiters: list[Waiter], error: RaftException) -> None:
 def copy_and_tell(path: str, copy_to: str, future: Future) -> None:
     """Copy a snapshot to where the caller wants it, whole or not at all."""
     try:
-        shutil.copyfile(path, copy_to + ".tmp")
+        with open(path, "rb") as source, open(copy_to + ".tmp", "wb") as copy:
+            with contextlib.suppress(OSError):  # not every file system has modes
+                shutil.copymode(path, copy.name)
+            shutil.copyfileobj(source, copy)
+            copy.flush()
+            os.fsync(copy.fileno())
         os.replace(copy_to + ".tmp", copy_to)
+        OS_DISK.fsync_dir(os.path.dirname(copy_to) or ".")
     except OSError as error:
         future.set(StorageError(f"snapshot {path} cannot be copied to {copy_to}: {error.strerror}"))
     else:
