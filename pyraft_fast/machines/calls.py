@@ -55,8 +55,9 @@ def _call(method: Method, ask: Ask) -> Callable[..., Answer[Any]]:
 def _awaited(call: Callable[..., Answer[Any]]) -> Callable[..., Answer[Any]]:
     """Say of a function that its answer is to be awaited, as that of a coroutine function."""
     if sys.version_info >= (3, 12):
-        return inspect.markcoroutinefunction(call)
-    call._is_coroutine = asyncio.coroutines._is_coroutine  # type: ignore[attr-defined]
+        inspect.markcoroutinefunction(call)
+    else:
+        call._is_coroutine = asyncio.coroutines._is_coroutine  # type: ignore[attr-defined]
     return call
 
 

@@ -49,6 +49,8 @@ setup(
 
 def released(commit: str = RELEASED) -> dict[str, str]:
     """The environment in which nodes run that version. Skips the test where it is not there."""
+    if not hasattr(os, "memfd_create"):
+        pytest.skip("earlier releases do not run on this build of Python")
     place = Path(sys.prefix) / "released"
     place.mkdir(exist_ok=True)
     folder = place / f"{commit}-{sysconfig.get_config_var('SOABI')}"

@@ -243,8 +243,9 @@ def test_orders_are_shipped_by_whoever_leads(tmp_path: Path, ended: list[Cluster
     assert ask(f"{sites[1]}/orders/a?item=ink", "PUT") == "false"
     eventually(lambda: is_shipped(sites[2], "a"))
     assert not is_shipped(sites[2], "b")
-    with pytest.raises(urllib.error.HTTPError, match="422"):
+    with pytest.raises(urllib.error.HTTPError, match="422") as refused:
         ask(f"{sites[2]}/orders/b", "PUT")
+    refused.value.close()  # the error holds the connection
     leader = cluster.leader()
     leader.kill()
     site = sites[cluster.nodes.index(cluster.leader())]
