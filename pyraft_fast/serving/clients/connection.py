@@ -273,6 +273,8 @@ class Connection(Origin):
                 else:
                     self.run_alone(row, words)
             taken += 1
+            if self.rows is not front.rows:
+                self.rows.advance(row.name)
             if front.monitors and row.name != "monitor":
                 monitoring.show(self, sent)
             if self.closing or self.blocked or (row.write and proposer.full):
@@ -306,9 +308,11 @@ class Connection(Origin):
         if (row is None or not row.least <= len(words) <= row.most) and is_http(words):
             self.close()
             error = http_error()
-        elif row is not None and row.name == "select":
+        elif row is not None and row.name == "select" and words[1:] != ["0"]:
             self.keep_out()
         error = transactions.refused(self, row, error)
+        if self.rows is not self.front.rows:
+            self.rows.advance(words[0].lower())
         (self.front.rows.unknown if row is None else row.tally).refuse(error)
         self.reply(error)
 

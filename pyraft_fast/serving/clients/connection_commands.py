@@ -33,7 +33,7 @@ from pyraft_fast.worker.admin.passwords import authenticate, greet, is_plain, va
 from pyraft_fast.worker.data.databases import database_at
 from pyraft_fast.worker.records import ANY, Commands
 from pyraft_fast.worker.waiting import Unblocked
-from pyraft_fast.worker.words import integer
+from pyraft_fast.worker.words import integer, positive
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.connection import Connection
@@ -350,7 +350,8 @@ def client_kill(connection: Connection, words: Words) -> Any:
         elif option == "LADDR":
             clients = [one for one in clients if local_address(one) == value]
         elif option == "MAXAGE":
-            clients = []
+            born_max = connection.front.clock - positive(value)
+            clients = [one for one in clients if one.born <= born_max]
         else:
             raise CommandError("syntax error")
     if skip_me:
@@ -480,7 +481,7 @@ CLIENT_HELP: Final = (
     "ID, INFO, LIST [TYPE <type> | ID <id> ...]",
     "    Show this connection, or all.",
     "KILL <ip:port> | <option> <value> ...",
-    "    Close connections; options are ID, ADDR, TYPE, USER and SKIPME.",
+    "    Close connections; options are ID, ADDR, LADDR, TYPE, USER, MAXAGE and SKIPME.",
     "NO-EVICT, NO-TOUCH <ON | OFF>",
     "    Accepted; no client is ever evicted here.",
     "PAUSE <milliseconds> [WRITE | ALL], UNPAUSE",

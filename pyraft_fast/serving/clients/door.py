@@ -7,6 +7,8 @@ replays a long log or finds no majority. For that the node keeps a copy of the u
 
 from __future__ import annotations
 
+import contextlib
+import os
 from typing import Final
 
 from pyraft_fast.errors import ClusterDown, Loading, RaftException
@@ -94,7 +96,9 @@ class Door:
         """Void the copy at once. `save` renews it within a second, however many changes follow."""
         if self._users.are_current.is_set() and not self._is_outdated:
             self._is_outdated = True
-            write_small(self._path, [self._cluster, None])
+            if not write_small(self._path, [self._cluster, None]):
+                with contextlib.suppress(OSError):
+                    os.unlink(self._path)  # this works on a full disk
 
     def save(self) -> None:
         """Renew the copy if it is out of date."""

@@ -85,7 +85,7 @@ class Front:
         since = self.clock - idle_seconds_max - 1  # `seen` may be a second too early
         for client in list(self.clients.values()) if idle_seconds_max else ():
             is_busy = client.waiting or client.owed or client.held or subscribing.find(client)
-            if client.seen < since and not is_busy:
+            if client.seen < since and not is_busy and client not in self.monitors:
                 client.close()
                 client.flush()
 

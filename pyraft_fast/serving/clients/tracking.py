@@ -76,12 +76,14 @@ class Tracked:
         """
         row = self.rows.find(name, offset)
         is_noted = self.caching if OPTIN in self.modes else not self.caching
-        is_inside = self.connection.transaction is not None and name.lower() != "exec"
-        if not (is_inside or name.lower() in ("client", "multi")):
-            self.caching = False
         if row is None or not row.read or not is_noted or BCAST in self.modes:
             return row
         return self._noting(row)
+
+    def advance(self, name: str) -> None:
+        """A command was dispatched. CLIENT CACHING lasts for one command, or one transaction."""
+        if name != "client" and self.connection.transaction is None:
+            self.caching = False
 
     def _noting(self, row: Row) -> Row:
         entry = self.connection.front.host.worker_map[0].table.resolve(row.name)

@@ -148,6 +148,8 @@ class Service:
         shard.gate.closed = error
         shard.proposer.drop_session(error if is_applied else sent)
         shard.refuse_unsent(error)
+        shard.settle()  # attempts that were in flight get their own errors first
+        self.waits.end_all(error)
         close_all(self.host, out)
 
     def entries_skipped(self) -> None:
