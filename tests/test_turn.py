@@ -264,7 +264,7 @@ def test_reads_go_on_behind_an_answer_past_the_pause(monkeypatch: pytest.MonkeyP
     most = LOW_BOUNDS["pipeline_commands_max"]
     words = [["set", "huge"], *[["ping"]] * (most - 1), *[["get", "ok"]] * 3]
     world.come(0, b"".join(map(encode_command, words)), [4000])
-    assert (line.waiting, line.full, line.answered) == (1, True, 0)
+    assert (line.waiting, line.has_input, line.answered) == (1, True, 0)
     world.turn_ends()
     world.applied()  # its answer alone is past the pause
     world.settle()

@@ -12,23 +12,11 @@ import logging
 import queue
 import threading
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any
 
 from pyraft_fast.serving.host import Host
 
 logger = logging.getLogger(__name__)
-
-EVENTS: Final = (
-    "on_start",
-    "on_ready",
-    "on_leader",
-    "on_leader_lost",
-    "on_follower",
-    "on_candidate",
-    "on_snapshot",
-    "on_membership",
-    "on_shutdown",
-)
 
 
 def finish(result: object) -> None:
@@ -47,9 +35,9 @@ class Callbacks:
     `told` is called with every event at once, for who cannot wait for slow callbacks.
     """
 
-    def __init__(self, host: Host, told: Callable[[], None] = lambda: None) -> None:
+    def __init__(self, host: Host, on_event: Callable[[], None] | None = None) -> None:
         self._host = host
-        self._told = told
+        self._on_event = on_event
         self._events: queue.SimpleQueue[str | None] = queue.SimpleQueue()
         self._thread: threading.Thread | None = None
         self.failures = 0
@@ -65,7 +53,8 @@ class Callbacks:
     def tell(self, event: str) -> None:
         """Run the node's method of that name, after all that was told before."""
         self._events.put(event)
-        self._told()
+        if self._on_event is not None:
+            self._on_event()
 
     def stop(self, timeout: float | None) -> bool:
         """Run what is queued, then end; False when a callback is still busy after `timeout` s."""

@@ -68,14 +68,14 @@ class Leader:
         )
         self.clocks = Clocks(host, loop, owner)
         self.clocks.voters = len(others) + 1
-        self.clocks.take_part(True, True)
+        self.clocks.role_changed(True, True)
 
 
 def test_a_clock_that_jumps_is_corrected_and_time_goes_on() -> None:
     leader = Leader({})
     assert leader.clocks.is_settled and leader.clock == [(False, 0)] * len(leader.clock)
     leader.status["clock_shift_ms"] = -HOUR
-    leader.clocks.take_status(leader.status)
+    leader.clocks.update_status(leader.status)
     assert leader.shifts == [-HOUR]
     assert all(clock == (False, 0) for clock in leader.clock)
 
@@ -98,7 +98,7 @@ def test_without_a_majority_it_waits_a_moment_and_serves_then() -> None:
     leader.clocks.voters = 3
     assert not leader.clocks.is_settled and not leader.clock
     leader.now += WAIT_SECONDS + 1
-    leader.clocks.take_status(leader.status)
+    leader.clocks.update_status(leader.status)
     assert leader.clocks.is_settled and leader.clock == [(False, 0)]
 
 

@@ -307,7 +307,7 @@ def test_who_reads_late_does_not_make_the_writes_of_others_late() -> None:
     proposer.write(quick, ["set", "k", "v"], 0)
     waiting(bench, slow, "w", 60.0)
     slow.counts_from = proposer._loop.time()
-    proposer.take_waiting(slow)
+    proposer.propose_queued(slow)
     proposer.sweep(bench.loop.now + propose.ANSWER_SECONDS - 0.1)
     assert slow.answers == quick.answers == []
     proposer.sweep(bench.loop.now + propose.ANSWER_SECONDS)
@@ -317,9 +317,13 @@ def test_who_reads_late_does_not_make_the_writes_of_others_late() -> None:
 def test_reads_between_writes_that_waited_take_no_more_seats_than_there_are() -> None:
     """The others wait for their client, and with them what is behind them."""
     bench = Bench()
-    seats, origin = limits.BATCH_READS_MAX, Told()
-    waiting(bench, origin, "w" + "r" * 3 * seats + "wrw", 0.0)
-    bench.proposer.take_waiting(origin)
-    assert len(bench.proposer.open.ops) == 1 + seats
-    assert [row.write for _, row, _ in origin.reads] == [False] * 2 * seats + [True, False, True]
-    assert (origin.idle_writes, origin.waiting) == (2, 3 * seats + 4)
+    rides_left, origin = limits.BATCH_READS_MAX, Told()
+    waiting(bench, origin, "w" + "r" * 3 * rides_left + "wrw", 0.0)
+    bench.proposer.propose_queued(origin)
+    assert len(bench.proposer.open.ops) == 1 + rides_left
+    assert [row.write for _, row, _ in origin.reads] == [False] * 2 * rides_left + [
+        True,
+        False,
+        True,
+    ]
+    assert (origin.idle_writes, origin.waiting) == (2, 3 * rides_left + 4)

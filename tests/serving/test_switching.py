@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving.clients.switching import Switching
+from pyraft_fast.serving.clients.switching import SentinelEvents
 from pyraft_fast.serving.replica.members import Member
 from pyraft_fast.worker.notifications.channels import PATTERN, Channels, Message
 
@@ -27,41 +27,41 @@ def follows(member: Member, term: int) -> RoleFact:
     return RoleFact("follower", term, member.nid, member.addr, True)
 
 
-def seconds(node: Switching, count: int) -> None:
+def seconds(node: SentinelEvents, count: int) -> None:
     for _ in range(count):
-        node.take_status([{"nid": "2", "contact_ms": 9}])
+        node.update_status([{"nid": "2", "contact_ms": 9}])
 
 
 def test_a_node_tells_what_clients_of_sentinel_wait_for() -> None:
     channels, ear = Channels(), Ear()
     channels.join(ear, PATTERN, "*")
-    node = Switching(channels, "1", "mymaster")
-    node.take_members([ONE, TWO])
-    node.take_role(follows(TWO, 1))
+    node = SentinelEvents(channels, "1", "mymaster")
+    node.update_members([ONE, TWO])
+    node.role_changed(follows(TWO, 1))
     seconds(node, 2)
     assert ear.take() == []  # nothing has changed since clients could ask
 
-    node.take_role(RoleFact("candidate", 2, "", "", False))
-    node.take_role(follows(TWO, 3))
+    node.role_changed(RoleFact("candidate", 2, "", "", False))
+    node.role_changed(follows(TWO, 3))
     seconds(node, 2)
     assert ear.take() == []  # the same one again
 
-    node.take_role(RoleFact("candidate", 4, "1", ONE.addr, False))
+    node.role_changed(RoleFact("candidate", 4, "1", ONE.addr, False))
     seconds(node, 2)
     assert ear.take() == []  # it does not have all data yet
-    node.take_role(RoleFact("leader", 4, "1", ONE.addr, True))
+    node.role_changed(RoleFact("leader", 4, "1", ONE.addr, True))
     seconds(node, 1)
     assert ear.take() == []  # clients are on their way to it
     seconds(node, 1)
     assert ear.take() == [("+switch-master", "mymaster 127.0.0.1 5020 127.0.0.1 5010")]
 
-    node.take_members([ONE, TWO, THREE])
+    node.update_members([ONE, TWO, THREE])
     place = "slave 127.0.0.1:5030 127.0.0.1 5030 @ mymaster 127.0.0.1 5010"
     new, sentinel = ear.take()
     assert new == ("+slave", place)
     assert sentinel[0] == "+sentinel"
 
-    node.take_status([{"nid": "2", "contact_ms": 9}, {"nid": "3", "contact_ms": 60_000}])
+    node.update_status([{"nid": "2", "contact_ms": 9}, {"nid": "3", "contact_ms": 60_000}])
     assert ear.take() == [("+sdown", place)]
-    node.take_status([{"nid": "2", "contact_ms": 9}, {"nid": "3", "contact_ms": 10}])
+    node.update_status([{"nid": "2", "contact_ms": 9}, {"nid": "3", "contact_ms": 10}])
     assert ear.take() == [("-sdown", place)]

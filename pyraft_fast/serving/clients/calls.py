@@ -20,7 +20,7 @@ from pyraft_fast.worker.gate import WAIT, Caller
 NO_ANSWER: Final = object()
 
 
-def crowded_out() -> TryAgain:
+def too_many_calls() -> TryAgain:
     """The error for a command that finds no room. A client would simply not be read."""
     return TryAgain(
         "too many commands of this process wait for their answers; this one was not executed: "
@@ -95,7 +95,7 @@ class Calls:
         if self._try(call):
             return
         if len(self.held) >= CALLS_MAX:
-            call.finish(crowded_out())
+            call.finish(too_many_calls())
         else:
             self.held.append(call)
             self._retry_later()
@@ -124,7 +124,7 @@ class Calls:
         if not (row.write or row.read):
             call.finish(handed_out(self.reader.run_alone(call, row, words)))
         elif self.count >= CALLS_MAX:
-            call.finish(crowded_out())
+            call.finish(too_many_calls())
         else:
             self._queue(call, row)
         return True
@@ -140,7 +140,7 @@ class Calls:
     def _queue(self, call: Call, row: Row) -> None:
         reader = self.reader
         if row.write and reader.proposer.full:
-            call.finish(crowded_out())
+            call.finish(too_many_calls())
             return
         row.tally.calls += 1
         call.calls = self

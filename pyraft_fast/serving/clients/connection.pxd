@@ -29,13 +29,13 @@ cdef class Connection(Origin):
     cdef public Py_ssize_t late_at
     cdef public Py_ssize_t answered
     cdef public Py_ssize_t unanswered
-    cdef public Py_ssize_t owed
+    cdef public Py_ssize_t unconfirmed
     cdef public Py_ssize_t due_bytes
     cdef public Py_ssize_t unweighed
     cdef public bint blocked
     cdef public object parked
     cdef public object transaction
-    cdef public bint full
+    cdef public bint has_input
     cdef public bint closing
     cdef public bint reading
     cdef public bint is_held
@@ -69,18 +69,18 @@ cdef class Connection(Origin):
     cdef bint _has_room_for(self, Row row, list words) except -1
     cdef Py_ssize_t _weight(self, Row row, list words) except? -1
     @cython.locals(full=bint, want=bint)
-    cdef _gauge(self)
+    cdef _update_reading(self)
     cpdef deliver(self, value, source)
     cpdef proceed(self)
     cpdef hear(self, message)
-    cdef take_in(self, bytearray messages)
-    cdef _heard_first(self, Py_ssize_t unread)
+    cdef push(self, bytearray messages)
+    cdef _schedule_push(self, Py_ssize_t unread)
     cpdef flush(self)
     @cython.locals(is_small=bint, is_last=bint)
     cdef bint _send(self, transport) except -1
 
 
-cdef class Herald(Origin):
+cdef class Fanout(Origin):
     cdef public Front front
     cdef public object applier
     cdef public dict listeners
@@ -88,5 +88,5 @@ cdef class Herald(Origin):
     @cython.locals(listener=Connection)
     cpdef tell(self, dict listeners, message)
     @cython.locals(listeners=dict, told=bytearray, listener=Connection)
-    cpdef hand_out(self)
+    cpdef flush(self)
     cpdef proceed(self)

@@ -30,6 +30,8 @@ from pyraft_fast.serving.clients import monitoring, transactions
 from pyraft_fast.serving.clients.connection_commands import MUTE, SKIP, SPEAK
 from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.parked import Parked
+from pyraft_fast.serving.clients.subscribing import Listening
+from pyraft_fast.serving.replica.apply import Applier
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import SWEEP_SECONDS
@@ -67,13 +69,13 @@ class Connection(Origin):
         self.late_at = 0  # that number of the first one
         self.answered = 0
         self.unanswered = 0  # bytes that came since everything was answered
-        self.owed = 0  # pieces of output on hold
+        self.unconfirmed = 0  # pieces of output on hold
         self.due_bytes = 0  # that writes in the log are going to answer, by a guess
         self.unweighed = 0  # writes of one key since one of them was weighed
         self.blocked = False  # a command runs whose effect later ones must see
         self.parked: Parked | None = None  # what gives its answer, if that may take for ever
-        self.transaction: Any = None  # what came since MULTI; None outside of one
-        self.full = False  # the parser may hold more commands
+        self.transaction: transactions.Transaction | Listening | None = None
+        self.has_input = False  # the parser may hold more commands
         self.closing = False
         self.reading = True
         self.is_held = False  # the gate told its next command to wait
@@ -113,10 +115,10 @@ class Connection(Origin):
                 self.queue_read(group, row, words)
         if self.reads:
             self.counts_from = self.front.loop.time()
-            self.front.proposer.take_waiting(self)
+            self.front.proposer.propose_queued(self)
         self.late.clear()
         self.held = []
-        self.full = False
+        self.has_input = False
         self.transaction = None
         self.out = bytearray()
         self.parser = Parser()
@@ -169,7 +171,7 @@ class Connection(Origin):
                 self.reply(error)
             else:
                 self.parked.leave(error)
-        self.full = not self.closing
+        self.has_input = not self.closing
         if self.closing:
             self.parser = Parser()
 
@@ -209,7 +211,7 @@ class Connection(Origin):
             elif self.held:
                 if self.waiting or self.writing_paused:
                     return  # behind answers that are still due, or to be read
-            elif not self.full and self.parser.failure is None:
+            elif not self.has_input and self.parser.failure is None:
                 if self.front.is_parting and self.reading and not self.parser.pending:
                     self.close()
                 return  # that was all
@@ -218,11 +220,11 @@ class Connection(Origin):
         """The next commands that the parser has, as many as may be under way."""
         room = bounds.pipeline_commands_max - self.waiting - len(self.late)
         if room <= 0:
-            self.full = True
+            self.has_input = True
             return []
         room = min(room, TAKE_MAX)
         commands = self.parser.take(room)
-        self.full = len(commands) == room
+        self.has_input = len(commands) == room
         return commands
 
     def run(self, commands: list[list[str]]) -> int:
@@ -298,7 +300,7 @@ class Connection(Origin):
         self.front.held[self] = None
         self.front.retry_later()
 
-    def take_held(self, wanted: Callable[[list[str]], bool]) -> list[list[str]]:
+    def pop_held_while(self, wanted: Callable[[list[str]], bool]) -> list[list[str]]:
         """Remove and return the next commands that have arrived, as long as they are wanted."""
         found = list(takewhile(wanted, self.held))
         del self.held[: len(found)]
@@ -309,7 +311,7 @@ class Connection(Origin):
             self.close()
             error = http_error()
         elif row is not None and row.name == "select" and words[1:] != ["0"]:
-            self.keep_out()
+            self.deselect()
         error = transactions.refused(self, row, error)
         if self.rows is not self.front.rows:
             self.rows.advance(words[0].lower())
@@ -356,7 +358,7 @@ class Connection(Origin):
 
     def _may_write(self, row: Row, words: list[str]) -> bool:
         """Whether a write may go into the batch, and with it the reads that wait before it."""
-        if self.reads and len(self.reads) > self.front.proposer.seats(self):
+        if self.reads and len(self.reads) > self.front.proposer.rides_left(self):
             return False
         return row.weigh is None or len(words) < row.weigh_least or self._has_room_for(row, words)
 
@@ -386,7 +388,7 @@ class Connection(Origin):
             row.failure(error)
             return 0
 
-    def _gauge(self) -> None:
+    def _update_reading(self) -> None:
         """Stop reading from the socket while commands wait for the node.
 
         Keep reading while they wait for the client or for a key. A client may write a whole
@@ -399,7 +401,7 @@ class Connection(Origin):
         if full:
             self.front.held[self] = None
         want = not (
-            self.full
+            self.has_input
             or self.blocked
             or self.writing_paused
             or full
@@ -420,7 +422,7 @@ class Connection(Origin):
         self.offset = offset
         self.known = self.rows.known_at(offset)
 
-    def keep_out(self) -> None:
+    def deselect(self) -> None:
         """A SELECT was refused: who is in database 0 would go on there by mistake."""
         if not self.offset:
             self.enter(NOWHERE)
@@ -440,16 +442,16 @@ class Connection(Origin):
 
     def hear(self, message: Message) -> None:
         """Of Listener: write a message at the end of this turn."""
-        self.take_in(message.encoded[self.proto] or message.encode(self.proto))
+        self.push(message.encoded[self.proto] or message.encode(self.proto))
 
-    def take_in(self, messages: bytearray) -> None:
+    def push(self, messages: bytearray) -> None:
         """The same for messages in this client's protocol."""
         out = self.out
         out += messages
         if not self.dirty or len(out) > SUBSCRIBER_BYTES_MAX:
-            self._heard_first(len(out))
+            self._schedule_push(len(out))
 
-    def _heard_first(self, unread: int) -> None:
+    def _schedule_push(self, unread: int) -> None:
         """The first message of a turn, or too many: give up a client that does not read."""
         if self.transport is None:  # it was cut off, and is told of no more after this turn
             self.out = bytearray()
@@ -468,7 +470,7 @@ class Connection(Origin):
             return
         if self.reads and not self.writing_paused:
             self.front.reader.run_reads(self)
-        if self.full or not self.reading or self.held:
+        if self.has_input or not self.reading or self.held:
             self.pump()
         else:
             self.flush()
@@ -484,16 +486,16 @@ class Connection(Origin):
             if self.parked is not None:
                 self.close()
                 self.parked.leave(NO_REPLY)
-            elif not (self.held or self.full):
+            elif not (self.held or self.has_input):
                 self.close()
         if not self.closing:
-            self._gauge()
+            self._update_reading()
         elif self._may_close():
             transport.close()
 
     def _may_close(self) -> bool:
         """Whether all is answered. Input that is being discarded is read until the client reads."""
-        return not (self.waiting or self.owed or (self.reading and self.writing_paused))
+        return not (self.waiting or self.unconfirmed or (self.reading and self.writing_paused))
 
     def _send(self, transport: Transport) -> bool:
         """Write `out`, or put it on hold; whether that was the last of the connection."""
@@ -505,7 +507,7 @@ class Connection(Origin):
         front = self.front
         front.stats.bytes_out += len(out)
         if front.reader.holder is not None and front.reader.holder.hold(self, out, len(out)):
-            self.owed += 1
+            self.unconfirmed += 1
             return False
         is_last = self.closing and self._may_close()
         if is_last and self.socket is not None and self.socket.family != socket.AF_UNIX:
@@ -523,12 +525,9 @@ class Connection(Origin):
 
     def cut(self) -> None:
         """Give up a client whose unread answers pass all bounds."""
-        self.out = bytearray()
-        self.closing = True
         if self.transport is not None:
             logger.warning("client %s closed: too many unread answers", self.peer)
-            self.transport.abort()
-            self.transport = None  # what else is answered goes nowhere
+        self.abort()
 
     def reply(self, value: Any, source: Any = None) -> None:
         """Answer the newest command at once: now, or behind the answers that must come first.
@@ -575,13 +574,17 @@ class Connection(Origin):
 
     def release(self, answer: bytearray) -> None:
         """Of `holding.Receiver`: write what was on hold."""
-        self.owed -= 1
+        self.unconfirmed -= 1
         if self.transport is not None:
             self.transport.write(answer)
             self.flush()
 
     def lapse(self, error: RaftException) -> None:
         """Of `holding.Receiver`: close at once; a client must take that for UNCERTAIN."""
+        self.abort()
+
+    def abort(self) -> None:
+        """Close at once, and drop all unsent answers."""
         self.out = bytearray()
         self.closing = True
         if self.transport is not None:
@@ -593,7 +596,7 @@ class Connection(Origin):
         if not self.closing:
             self.closing = True
             self.held = []
-            self.full = False
+            self.has_input = False
             if self.transport is not None and self.reading:
                 self.reading = False
                 self.transport.pause_reading()
@@ -616,14 +619,14 @@ class Connection(Origin):
         self.settle()
 
 
-class Herald(Origin):
+class Fanout(Origin):
     """Tells messages to all who listen to a channel: at the end of a turn all that it brought.
 
     Each message in each output by itself costs more than all else about a PUBLISH. Only clients of
     RESP2 are told so: while they listen they get no answers, which would come in between.
     """
 
-    def __init__(self, front: Front, applier: Any) -> None:
+    def __init__(self, front: Front, applier: Applier) -> None:
         super().__init__()
         self.front = front
         self.applier = applier
@@ -636,7 +639,7 @@ class Herald(Origin):
     def tell(self, listeners: dict[Connection, None], message: Message) -> None:
         """Of Courier."""
         if listeners is not self.listeners:
-            self.hand_out()
+            self.flush()
             for listener in listeners:
                 if listener.proto != 2:
                     tell_each(listeners, message)
@@ -647,18 +650,18 @@ class Herald(Origin):
                 self.front.flush_soon()
         self.out += message.encoded[2] or message.encode(2)
         if len(self.out) > bounds.output_bytes_pause:
-            self.hand_out()
+            self.flush()
 
-    def hand_out(self) -> None:
+    def flush(self) -> None:
         """Of Courier: let them hear what they were told so far."""
         listeners, self.listeners = self.listeners, None
         if listeners is not None:
             told, self.out = self.out, bytearray()
             for listener in listeners:
-                listener.take_in(told)
+                listener.push(told)
 
     def proceed(self) -> None:
-        self.hand_out()
+        self.flush()
 
     def lapse(self, error: RaftException) -> None:
         self.listeners, self.out = None, bytearray()

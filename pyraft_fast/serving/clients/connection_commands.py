@@ -25,6 +25,7 @@ from pyraft_fast.serving.clients import (
     transactions,
 )
 from pyraft_fast.serving.clients.transactions import Transaction
+from pyraft_fast.serving.replica.reads import Level
 from pyraft_fast.serving.replica.row import NOWHERE
 from pyraft_fast.worker import base_worker
 from pyraft_fast.worker.acl.commands import COMMANDS as ACL
@@ -33,7 +34,7 @@ from pyraft_fast.worker.admin.passwords import authenticate, greet, is_plain, va
 from pyraft_fast.worker.data.databases import database_at
 from pyraft_fast.worker.records import ANY, Commands
 from pyraft_fast.worker.waiting import Unblocked
-from pyraft_fast.worker.words import integer, positive
+from pyraft_fast.worker.words import arity_error, integer, positive, subcommand_error
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.connection import Connection
@@ -143,7 +144,7 @@ def select(connection: Connection, words: Words) -> Any:
             raise refusal  # what there is to choose from is not known yet
         connection.enter(front.rows.select(words[1]))
     except RaftException:
-        connection.keep_out()
+        connection.deselect()
         raise
     return OK
 
@@ -214,10 +215,10 @@ def client(connection: Connection, words: Words) -> Any:
     name = words[1].lower()
     row = CLIENT_COMMANDS.get(name)
     if row is None:
-        raise CommandError(f"unknown subcommand '{words[1][:128]}'. Try CLIENT HELP.")
+        raise subcommand_error("client", words[1])
     function, least, most = row
     if len(words) < least or (most >= 0 and len(words) > most):
-        raise CommandError(f"wrong number of arguments for 'client|{name}' command")
+        raise arity_error(f"client|{name}")
     return function(connection, words)
 
 
@@ -365,8 +366,8 @@ def kill(connection: Connection, victims: list[Connection]) -> None:
     for victim in victims:
         if victim is connection:
             connection.close()
-        elif victim.transport is not None:
-            victim.transport.abort()
+        else:
+            victim.abort()
 
 
 def client_reply(connection: Connection, words: Words) -> Any:
@@ -438,7 +439,7 @@ def client_consistency(connection: Connection, words: Words) -> Any:
     return OK
 
 
-def _read_at(connection: Connection, level: Any) -> None:
+def _read_at(connection: Connection, level: Level) -> None:
     connection.level = level
     connection.caller.reads_locally = level is connection.front.reader.read_queue.local
 

@@ -84,8 +84,9 @@ class Front:
         self.stats.second_passed(self.clock)
         since = self.clock - idle_seconds_max - 1  # `seen` may be a second too early
         for client in list(self.clients.values()) if idle_seconds_max else ():
-            is_busy = client.waiting or client.owed or client.held or subscribing.find(client)
-            if client.seen < since and not is_busy and client not in self.monitors:
+            is_busy = client.waiting or client.unconfirmed or client.held
+            is_listening = subscribing.find(client) or client in self.monitors
+            if client.seen < since and not (is_busy or is_listening):
                 client.close()
                 client.flush()
 
@@ -131,7 +132,8 @@ class Front:
 
     def is_answered(self) -> bool:
         """Whether every command that has arrived has its answer."""
-        busy = (one.waiting or one.owed or one.held or one.full for one in self.clients.values())
+        clients = self.clients.values()
+        busy = (one.waiting or one.unconfirmed or one.held or one.has_input for one in clients)
         return not (self.calls.count or self.calls.held or any(busy))
 
     def close_clients(self) -> None:
@@ -142,7 +144,7 @@ class Front:
             if client.transport is not None:
                 client.transport.close()
 
-    def forsake_clients(self) -> None:
+    def release_sockets(self) -> None:
         """In a forked child: release its copies of the clients' sockets.
 
         The loop still owns the descriptor numbers, so they are redirected instead of closed.

@@ -167,7 +167,7 @@ def monitor(connection: Connection, words: Words) -> Any:
 def show(connection: Connection, words: list[str]) -> None:
     """Show monitors what a client has sent; one that does not read is cut off."""
     now = time.time()
-    where = f"{database_at(connection.offset)} {connection.peer or 'unix'}"
+    where = f"{database_at(connection.offset)} {connection.peer}"
     shown = shortened(words, SHOWN_WORDS_MAX, SHOWN_LENGTH_MAX)
     line = _line(f"{now:.6f} [{where}] {' '.join(map(quoted, shown))}")
     for one in list(connection.front.monitors):

@@ -218,9 +218,9 @@ class Permissions:
             if user.name == DEFAULT and self.users.lets_in and self._front.gate.startup is None:
                 caller.is_authenticated = True
             if caller.is_restricted:
-                self._take_away(connection, user)
+                self._revoke(connection, user)
 
-    def _take_away(self, connection: Connection, user: User) -> None:
+    def _revoke(self, connection: Connection, user: User) -> None:
         """End the subscriptions and the waiting command that a client's new rules forbid."""
         subscriber = subscribing.find(connection)
         names = {} if subscriber is None else subscriber.names
@@ -250,7 +250,7 @@ class Permissions:
 
 def _part(connection: Connection) -> None:
     """Close a client after its pending replies, or at once if it is in a waiting command."""
-    if connection.parked is not None and connection.transport is not None:
-        connection.transport.abort()
+    if connection.parked is not None:
+        connection.abort()
     else:
         connection.flush()

@@ -38,7 +38,7 @@ ALLOWED: Final = SUBSCRIBING | {f"{kind}unsubscribe" for kind in KINDS} | {"quit
 Words = list[str]
 
 
-class Heard:
+class Backlog:
     """Messages that go out behind the confirmation of their subscription."""
 
     def __init__(self, out: bytearray, proto: int) -> None:
@@ -68,8 +68,7 @@ class Subscriber:
 
 def channels_of(connection: Connection) -> Channels:
     """Those of its node."""
-    channels: Channels = connection.front.host.store.channels
-    return channels
+    return connection.front.host.store.channels
 
 
 def find(connection: Connection) -> Subscriber | None:
@@ -121,7 +120,7 @@ def _begin(connection: Connection, words: Words, caught_up: Any) -> None:
         return
     out = bytearray()
     new = Channels()  # those that begin now
-    for each in (words, *_sent_with_it(connection)):
+    for each in (words, *_pipelined_subscriptions(connection)):
         _join(connection, each, out, new)
     for channel, text, is_sharded in held:
         (new.publish_sharded if is_sharded else new.publish)(channel, text)
@@ -129,7 +128,7 @@ def _begin(connection: Connection, words: Words, caught_up: Any) -> None:
     connection.unblock({"bypass": out}, None)
 
 
-def _sent_with_it(connection: Connection) -> list[Words]:
+def _pipelined_subscriptions(connection: Connection) -> list[Words]:
     """More subscriptions that were here when the read began, so that it is good for them, too.
 
     Client libraries send one for each channel, and may have thousands.
@@ -142,14 +141,14 @@ def _sent_with_it(connection: Connection) -> list[Words]:
         return front.gate.admit(caller, front.rows.find(words[0]), words) is None
 
     # A denied subscription would pass the gate twice, and appear twice in ACL LOG.
-    return [] if caller.is_restricted else connection.take_held(is_subscription)
+    return [] if caller.is_restricted else connection.pop_held_while(is_subscription)
 
 
 def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -> None:
     verb = words[0].lower()
     kind = verb.removesuffix("subscribe")
     channels = channels_of(connection)
-    subscriber, heard = find(connection) or Subscriber(connection), Heard(out, connection.proto)
+    subscriber, heard = find(connection) or Subscriber(connection), Backlog(out, connection.proto)
     if sum(map(len, subscriber.names.values())) + len(words) - 1 > SUBSCRIPTIONS_MAX:
         error = CommandError(f"a connection has at most {SUBSCRIPTIONS_MAX:,} subscriptions")
         encode_into(out, error, connection.proto)
@@ -210,14 +209,13 @@ def close_all(host: Host, reason: str) -> None:
     Who keeps what it has read forgets it, and may stay.
     """
     host.store.changes.tracking.forget()
-    host.store.channels.courier.hand_out()
+    host.store.channels.courier.flush()
     clients: list[Connection] = list(host.store.channels.clients)
     if clients:
         host.log_warn(f"closes {len(clients)} clients that subscribe: {reason}")
     for connection in clients:
         connection.flush()
-        if connection.transport is not None:
-            connection.transport.abort()
+        connection.abort()
 
 
 # What a connection that listens may send in RESP2

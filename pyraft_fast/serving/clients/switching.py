@@ -26,7 +26,7 @@ def _place(addr: str) -> str:
     return f"{host} {port}"
 
 
-class Switching:
+class SentinelEvents:
     """What one node has told its listeners so far."""
 
     def __init__(self, channels: Channels, nid: str, name: str) -> None:
@@ -39,7 +39,7 @@ class Switching:
         self._members: dict[str, Member] | None = None  # None: not yet looked at
         self._down: set[str] = set()
 
-    def take_role(self, role: RoleFact) -> None:
+    def role_changed(self, role: RoleFact) -> None:
         """There may be a new leader. It is one when it is for clients, too: see `roles.shown`."""
         is_known = role.leader_nid and role.leader_addr
         if is_known and (role.leader_nid != self._nid or role.role == "leader"):
@@ -47,7 +47,7 @@ class Switching:
             self._leader = role.leader_addr
             self._told = self._told or self._leader
 
-    def take_members(self, members: Sequence[Member]) -> None:
+    def update_members(self, members: Sequence[Member]) -> None:
         """Tell of members that are new."""
         known, self._members = self._members, {member.nid: member for member in members}
         for member in members:
@@ -56,7 +56,7 @@ class Switching:
                 place = f"sentinel {node_id(member.nid)} {_place(member.addr)}"
                 self._say("+sentinel", f"{place} @ {self._name} {_place(self._leader)}")
 
-    def take_status(self, peers: Sequence[dict[str, Any]]) -> None:
+    def update_status(self, peers: Sequence[dict[str, Any]]) -> None:
         """Tell who leads, who is silent, and who is back; about every second."""
         if not self._is_new and self._told != self._leader:
             self._say(SWITCH, f"{self._name} {_place(self._told)} {_place(self._leader)}")

@@ -23,6 +23,7 @@ from pyraft_fast.worker.records import record_of
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.connection import Connection
+    from pyraft_fast.serving.clients.front import Front
     from pyraft_fast.serving.replica.apply import Applier
     from pyraft_fast.serving.replica.rows import Rows
 
@@ -33,7 +34,7 @@ BCAST, OPTIN, OPTOUT, NOLOOP = OPTIONS = "bcast", "optin", "optout", "noloop"
 Words = list[str]
 
 
-class Behind(Origin):
+class DeferredMessage(Origin):
     """A message that must follow the answer of a transaction, which read before the change."""
 
     def __init__(self, connection: Connection, message: Message) -> None:
@@ -47,9 +48,6 @@ class Behind(Origin):
 
 class Tracked:
     """A client that tracks, and how. It stands in the place of its connection's rows."""
-
-    __slots__ = ("caching", "connection", "is_broken", "known", "modes", "prefixes",
-                 "reads_together", "redirect", "rows", "tracking")  # fmt: skip
 
     def __init__(self, tracking: Tracking, connection: Connection) -> None:
         self.connection = connection
@@ -118,7 +116,7 @@ class Tracked:
     def _say(self, message: Message) -> None:
         connection = self.connection
         if connection.blocked and self.reads_together:
-            Behind(connection, message).wake(connection.front.proposer.dirty)
+            DeferredMessage(connection, message).wake(connection.front.proposer.dirty)
             connection.front.flush_soon()
         else:
             connection.hear(message)
@@ -127,7 +125,7 @@ class Tracked:
 class Tracking(Origin):
     """The clients of a node that track, and the keys that they may have. Loop thread only."""
 
-    def __init__(self, front: Any, applier: Applier, switched: Callable[[], None]) -> None:
+    def __init__(self, front: Front, applier: Applier, switched: Callable[[], None]) -> None:
         super().__init__()
         self._front = front
         self._changed: dict[Any, Any] = {}  # keys to broadcast, each with its only writer, if any

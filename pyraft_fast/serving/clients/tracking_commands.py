@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import TRACKED_PREFIXES_MAX
-from pyraft_fast.protocol.replies import NO_REPLY, Map, Status
+from pyraft_fast.protocol.replies import Map, Status
 from pyraft_fast.serving.clients.tracking import (
     BCAST,
     OPTIN,
@@ -26,10 +26,7 @@ Words = list[str]
 
 
 def client_tracking(connection: Connection, words: Words) -> Any:
-    """CLIENT TRACKING ON|OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP].
-
-    The commands behind it are looked at anew, since they run otherwise.
-    """
+    """CLIENT TRACKING ON|OFF [option ...]; CLIENT HELP lists the options."""
     modes, redirect, prefixes = _read_options(connection, words)
     tracking, client = tracking_of(connection), find(connection)
     mode = words[2].upper()
@@ -42,9 +39,7 @@ def client_tracking(connection: Connection, words: Words) -> Any:
         tracking.end(connection)
     else:
         raise CommandError("syntax error")
-    connection.block()
-    connection.front.loop.call_soon(connection.unblock, Status("OK"), None)
-    return NO_REPLY
+    return Status("OK")
 
 
 def _read_options(connection: Connection, words: Words) -> tuple[frozenset[str], int, list[str]]:

@@ -102,7 +102,7 @@ class Transaction(Origin):
         try:
             offset = self.offset = connection.front.rows.select(words[1])
         except RaftException:
-            connection.keep_out()
+            connection.deselect()
             raise
 
         def enter(_: Any, __: Any) -> Status:

@@ -44,7 +44,7 @@ class Waiter(Parked):
     """A caller that waits, and the answer it gets."""
 
     __slots__ = (
-        "born", "database", "has_missed", "is_trying", "keys", "last_word", "row", "timer", "wait",
+        "born", "database", "has_missed", "is_trying", "keys", "pending_error", "row", "timer", "wait",
         "waits",
     )  # fmt: skip
 
@@ -58,7 +58,7 @@ class Waiter(Parked):
         self.otherwise: Any = None
         self.wait: Wait | None = None  # what its command said when it found nothing
         self.is_trying = False
-        self.last_word: RaftException | None = None  # if its attempt finds nothing
+        self.pending_error: RaftException | None = None  # if its attempt finds nothing
         self.has_missed = False  # a key was touched meanwhile, behind what was found
         self.timer: asyncio.TimerHandle | None = None
 
@@ -68,7 +68,8 @@ class Waiter(Parked):
 
     def abandon(self) -> None:
         """Of Future, from any thread: the program that called does not wait any more."""
-        self.waits.abandon(self)
+        with contextlib.suppress(RuntimeError):  # the loop is closed, and has answered all
+            self.waits.loop.call_soon_threadsafe(self.leave, None)
 
 
 class Attempt(Call):
@@ -90,7 +91,7 @@ class Waits:
     """Everybody who waits at this node. Loop thread only."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, front: Front) -> None:
-        self._loop = loop
+        self.loop = loop
         self._front = front
         # Who waits for each key, by database. Stores look here whether a key counts.
         self._queues: dict[int, dict[Any, Queues]] = {}
@@ -104,7 +105,7 @@ class Waits:
 
     def begin(self, row: Row, words: Any, offset: int) -> Future:
         """Run a command that may wait; the future gets its answer."""
-        waiter = Waiter(self, row, words, offset, self._loop.time())
+        waiter = Waiter(self, row, words, offset, self.loop.time())
         self.waiters[waiter] = None
         self._queues.setdefault(waiter.database, {})  # looked at from here on
         self._new.append(waiter)
@@ -114,11 +115,11 @@ class Waits:
     def _start_some(self) -> None:
         while self._new and self._starts < STARTS_PER_TURN:
             if not self._starts:
-                self._loop.call_soon(self._next_turn)
+                self.loop.call_soon(self._next_turn)
             self._starts += 1
             waiter = self._new.popleft()
             waiter.row.idle_score = IDLE_SCORE_MIN  # if there seems to be nothing, skip the log
-            self._front.reader.look_once(waiter.row, list(waiter.cmd))
+            self._front.reader.sample_idle(waiter.row, list(waiter.cmd))
             self._try(waiter)
 
     def _next_turn(self) -> None:
@@ -164,15 +165,15 @@ class Waits:
                 del promised[key]
         if isinstance(value, WrongType) and self._words(waiter) != attempt.words:
             value, waiter.has_missed = waiter.wait, True  # a key changed its type on the way
-        if isinstance(value, Wait) and waiter.last_word is not None:
-            self.end(waiter, waiter.last_word)
+        if isinstance(value, Wait) and waiter.pending_error is not None:
+            self.end(waiter, waiter.pending_error)
             return
         if isinstance(value, Wait):  # it is parked
             if waiter.has_missed:  # the answer was on hold
                 self._try(waiter)
             return
         if isinstance(value, SURELY_NOT) and waiter.keys:
-            self._loop.call_later(AGAIN_SECONDS, self._try, waiter)  # it has waited, and goes on
+            self.loop.call_later(AGAIN_SECONDS, self._try, waiter)  # it has waited, and goes on
             return
         is_gone = waiter.done()
         keys = waiter.keys
@@ -194,7 +195,7 @@ class Waits:
 
     def _was_put_back(self, words: Any, offset: int, value: Any) -> None:
         if isinstance(value, SURELY_NOT) and self._front.gate.closed is None:
-            self._loop.call_later(AGAIN_SECONDS, self._put_back, words, offset)
+            self.loop.call_later(AGAIN_SECONDS, self._put_back, words, offset)
 
     def park(self, waiter: Waiter, wait: Wait) -> None:
         """A command found nothing: from now on its keys count."""
@@ -208,7 +209,7 @@ class Waits:
             queues.setdefault(key, {}).setdefault(_group_of(wait), {})[waiter] = None
         if wait.seconds is not None:
             at = waiter.born + wait.seconds
-            waiter.timer = self._loop.call_at(at, self.end, waiter, wait.otherwise)
+            waiter.timer = self.loop.call_at(at, self.end, waiter, wait.otherwise)
 
     def end(self, waiter: Waiter, answer: Any) -> None:
         """Give a waiter its answer, if it has none."""
@@ -227,11 +228,6 @@ class Waits:
             if not queues[key]:
                 del queues[key]
 
-    def abandon(self, waiter: Waiter) -> None:
-        """See `Waiter.abandon`."""
-        with contextlib.suppress(RuntimeError):  # the loop is closed, and has answered all
-            self._loop.call_soon_threadsafe(self.end, waiter, None)
-
     def end_all(self, error: RaftException) -> None:
         """The node stops, or cannot serve any more.
 
@@ -240,7 +236,7 @@ class Waits:
         for waiter in list(self.waiters):
             row = waiter.row
             if waiter.is_trying and row.write and give_back_of(row.function) is None:
-                waiter.last_word = error
+                waiter.pending_error = error
             else:
                 self.end(waiter, error)
 
@@ -281,7 +277,7 @@ class Waits:
                     if group is not None and waiter.row.write:
                         self._try(waiter)  # ahead of whatever the pushing client sends next
                     else:
-                        self._loop.call_soon(self._try, waiter)
+                        self.loop.call_soon(self._try, waiter)
 
     def all_touched(self) -> None:
         """The data came from elsewhere: nobody knows what has changed."""

@@ -12,6 +12,8 @@ import contextlib
 import logging
 import socket
 from collections import deque
+from collections.abc import Sequence
+from itertools import islice
 from typing import Any, Final
 
 from pyraft_fast._slot import ADDED_TELL, NOT_ADDED
@@ -70,13 +72,11 @@ class ConsensusChild:
 
     @property
     def pid(self) -> int:
-        """Its process id."""
         return self._child.pid
 
     # Down
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
-        """Send one batch; see `treaty.Consensus`."""
         may_pass = self._heard_bytes() >= self._proposed_bytes
         if may_pass and self._is_added(self._slot.put(start, batch, count, payload)):
             return True
@@ -85,7 +85,6 @@ class ConsensusChild:
         return False
 
     def add(self, count: int, payload: bytes) -> bool:
-        """Add commands to the batch in the slot; see `treaty.Consensus`."""
         return self._is_added(self._slot.add(count, payload))
 
     def _is_added(self, added: int) -> bool:
@@ -95,45 +94,35 @@ class ConsensusChild:
         return added != NOT_ADDED
 
     def is_behind(self) -> bool:
-        """Whether something waits here or in the pipe."""
         return self._open and self._heard_bytes() != self._given_bytes
 
     def read(self, context: int, by_lease: bool) -> None:
-        """Ask for a read index; a process that takes nothing any more is asked no more."""
         if len(self._backlog) < BACKLOG_PARTS_MAX:
             self._send(pipe.Read(context, by_lease))
 
     def applied(self, index: int) -> None:
-        """Say up to where this side has the data."""
         self._send(pipe.Applied(index))
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
-        """A snapshot is durable."""
         self._send(pipe.SnapshotTaken(path, index, term))
 
     def fetch(self, index: int) -> None:
-        """Get a snapshot that holds this entry from another node."""
         self._send(pipe.Fetch(index))
 
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
-        """Say which time it is."""
         self._send(pipe.Clock(follows_wall, advance_ms))
 
     def attend(self, is_so: bool) -> None:
-        """Say whether clients wait here for what others write."""
         self._send(pipe.Attends(is_so))
 
     def request(self, request_id: int, request: Request) -> None:
-        """Ask for what `treaty.Consensus` lists."""
         self._send(REQUESTS[request.name](request_id, *request.fields))
 
     def digests(self, nid: str, note: bytes) -> None:
-        """Pass a note on to the guards of other nodes; lost when the process takes nothing."""
         if len(self._backlog) < BACKLOG_PARTS_MAX:
             self._send(pipe.Digests(nid, note))
 
     def shutdown(self) -> None:
-        """Hand over what it leads, and end."""
         self._send(pipe.Shutdown())
 
     def _send(self, message: pipe.Message) -> None:
@@ -144,53 +133,32 @@ class ConsensusChild:
             return
         given = sum(map(len, parts))
         self._given_bytes += given
-        if self._backlog:
-            self._keep(parts)
-            return
-        try:
-            sent = self._pipe.sendmsg(parts)
-        except BlockingIOError:
-            sent = 0
-        except OSError:  # the process is gone; reading from the pipe tells that
-            return
+        sent = 0 if self._backlog else self._try_send(parts)
         if sent < given:
-            self._keep(parts)
+            if not self._backlog:
+                self._loop.add_writer(self._pipe.fileno(), self._writable)
+            self._backlog.extend(part for part in parts if part)  # a tick has no payload
             self._forget(sent)
-            self._loop.add_writer(self._pipe.fileno(), self._drained)
 
-    def _keep(self, parts: tuple[bytes, ...]) -> None:
-        self._backlog.extend(part for part in parts if part)  # a tick has no payload
-
-    def _drained(self) -> None:
-        self._writable()
+    def _writable(self) -> None:
+        """Send the next part of the backlog. The loop calls again while the pipe has room."""
+        self._forget(self._try_send(list(islice(self._backlog, PARTS_MAX))))
         if not self._backlog:
             self._loop.remove_writer(self._pipe.fileno())
 
-    def _writable(self) -> None:
-        """Write as much as the socket takes."""
-        backlog = self._backlog
-        while backlog:
-            parts = [backlog[at] for at in range(min(len(backlog), PARTS_MAX))]
-            try:
-                sent = self._pipe.sendmsg(parts)
-            except BlockingIOError:
-                return
-            except OSError:  # the process is gone; reading from the pipe tells that
-                backlog.clear()
-                return
-            if not self._forget(sent):
-                return
+    def _try_send(self, parts: Sequence[bytes | memoryview]) -> int:
+        try:
+            return self._pipe.sendmsg(parts)
+        except OSError:  # the pipe is full, or the process is gone and `_readable` will notice
+            return 0
 
-    def _forget(self, sent: int) -> bool:
-        """Drop so many bytes of the backlog; whether no part of it was cut."""
-        backlog = self._backlog
-        while sent:
-            part = backlog.popleft()
+    def _forget(self, sent: int) -> None:
+        """Drop the first `sent` bytes of the backlog."""
+        while sent > 0:
+            part = self._backlog.popleft()
             if sent < len(part):
-                backlog.appendleft(memoryview(part)[sent:])
-                return False
+                self._backlog.appendleft(memoryview(part)[sent:])
             sent -= len(part)
-        return True
 
     # Up
 
@@ -260,11 +228,9 @@ class ConsensusChild:
             self._backlog.clear()
 
     def kill(self) -> None:
-        """End the process now and reap it."""
         self._stop_listening()
         self._child.kill()
 
     def close(self) -> None:
-        """Give back pipe, ring and bells."""
         self._stop_listening()
         self._child.close()

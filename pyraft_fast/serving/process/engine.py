@@ -28,11 +28,10 @@ from pyraft_fast.limits import CALLS_MAX
 from pyraft_fast.link.loop import new_loop
 from pyraft_fast.security.files import check_files
 from pyraft_fast.serving.callbacks import Callbacks
-from pyraft_fast.serving.clients.calls import Call, crowded_out
-from pyraft_fast.serving.clients.parked import Parked
+from pyraft_fast.serving.clients.calls import Call, too_many_calls
 from pyraft_fast.serving.divergence.diverged import refuse_diverged
 from pyraft_fast.serving.host import Host
-from pyraft_fast.serving.process import facts, forks, observing, startup
+from pyraft_fast.serving.process import child, facts, forks, observing, startup
 from pyraft_fast.serving.process.exposed import exposure
 from pyraft_fast.serving.process.restoring import restored
 from pyraft_fast.serving.process.service import Service
@@ -42,6 +41,7 @@ from pyraft_fast.serving.replica.roles import NO_ROLE
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
 from pyraft_fast.serving.replica.shard import Spawn
 from pyraft_fast.settings import Settings
+from pyraft_fast.storage.lock import lock_folder
 from pyraft_fast.worker.data.copies import copied, handed_out
 from pyraft_fast.worker.data.dice import Dice
 from pyraft_fast.worker.gate import Caller
@@ -68,7 +68,7 @@ class Engine:
         self,
         host: Host,
         settings: Settings,
-        spawn: SpawnMaker | None = None,
+        spawn: SpawnMaker = child.spawner,
     ) -> None:
         self._host = host
         host.store.databases.users.ask_for(settings.password)  # before anybody may look
@@ -80,7 +80,7 @@ class Engine:
         self._thread: threading.Thread | None = None
         self._ident = 0  # of that thread, while it runs
         self._loop: asyncio.AbstractEventLoop | None = None
-        self.on_event: Callable[[], None] = lambda: None  # the node may have another role
+        self.on_event: Callable[[], None] | None = None  # the node may have another role
         self._callbacks = Callbacks(host)
         self._service: Service | None = None
         self._listeners: list[socket.socket] = []
@@ -103,24 +103,6 @@ class Engine:
         """The current term, as consensus last said."""
         service = self._service
         return service.shard.role.term if service is not None else 0
-
-    @property
-    def leader_nid(self) -> str:
-        """Who leads, "" when nobody is known to."""
-        service = self._service
-        return service.shard.role.leader_nid if service is not None else ""
-
-    @property
-    def leader_addr(self) -> str:
-        """The leader's address, "" when unknown."""
-        service = self._service
-        return service.shard.role.leader_addr if service is not None else ""
-
-    @property
-    def serving(self) -> bool:
-        """Whether writes can be sent: a leader is known and reachable."""
-        service = self._service
-        return service.shard.role.serving if service is not None else False
 
     @property
     def applied_index(self) -> int:
@@ -169,12 +151,8 @@ class Engine:
     def observe(self) -> Future:
         """What monitoring shows: those facts and more, as the serving loop sees them now."""
         future = Future(("observe",))
-
-        def look(service: Service) -> None:
-            future.set(observing.gather(self._host, self.settings, service))
-
-        self._in_loop_soon(future, look)
-        return future
+        gather = partial(observing.gather, self._host, self.settings)
+        return self._in_loop_soon(future, lambda service: future.set(gather(service)))
 
     def may_look(self, name: str, password: str) -> bool:
         """Whether this user may see that."""
@@ -215,7 +193,7 @@ class Engine:
             if self._thread is not None:
                 return
             try:
-                self._take_resources()
+                self._acquire_resources()
                 self._start_thread()
             except BaseException as error:
                 self._undo_start()
@@ -231,10 +209,10 @@ class Engine:
             self.stop(0.5)
             raise StartError(str(error)) from None
 
-    def _take_resources(self) -> None:
+    def _acquire_resources(self) -> None:
         settings = self.settings
         startup.make_folder(settings.folder)
-        self._lock_fd = startup.lock_folder(settings.folder, settings.nid)
+        self._lock_fd = lock_folder(settings.folder, settings.nid)
         startup.clean_folder(settings.folder, settings.nid)
         settings.load = settings.load or restored(settings.folder, settings.nid)
         refuse_diverged(settings.folder, settings.nid)
@@ -259,12 +237,6 @@ class Engine:
         loop = new_loop()
         client_listener, peer_listener = self._listeners[:2]
         secured = self._listeners[2] if len(self._listeners) > 2 else None
-        if self._spawn is None:
-            from pyraft_fast.serving.process import child  # starts processes: tests bring their own
-
-            make: SpawnMaker = child.spawner
-        else:
-            make = self._spawn
         self._loop = loop
         forks.watch(self)
         self._callbacks = Callbacks(self._host, self.on_event)
@@ -273,7 +245,7 @@ class Engine:
             self.settings,
             self._callbacks,
             loop,
-            make(self.settings, peer_listener, self._lock_fd),
+            self._spawn(self.settings, peer_listener, self._lock_fd),
         )
         self.settings.on_change = self._settings_changed
         self._service.stopped.add_done_callback(lambda _: loop.call_soon(loop.stop))
@@ -293,7 +265,7 @@ class Engine:
         self._callbacks.stop(0)
         self._thread = None
         self._ended.set()
-        self._give_back()
+        self._release_resources()
         if self._loop is not None:
             self._loop.close()
 
@@ -342,7 +314,7 @@ class Engine:
                 return
             if not self._ended.is_set():
                 logger.error("the serving thread did not stop within %s s", timeout)
-            self._give_back()
+            self._release_resources()
             self._thread = None
         self._callbacks.tell("on_shutdown")
         self._callbacks.stop(timeout)
@@ -351,7 +323,7 @@ class Engine:
         """Wait until the loop has ended; False when it has not within `timeout` seconds."""
         return self._ended.wait(timeout)
 
-    def _give_back(self) -> None:
+    def _release_resources(self) -> None:
         for listener in self._listeners:
             listener.close()
         self._listeners = []
@@ -362,9 +334,9 @@ class Engine:
     def forked(self) -> None:
         """Of `forks.Forked`: this is a child that the program forked, and has no node."""
         self._loop = None
-        self._give_back()
+        self._release_resources()
         if self._service is not None:
-            self._service.front.forsake_clients()
+            self._service.front.release_sockets()
 
     # Commands of this process
 
@@ -390,7 +362,7 @@ class Engine:
                 self._submit_inside(service, call)
                 return future
         if len(self._calls) >= CALLS_MAX:
-            call.finish(crowded_out())
+            call.finish(too_many_calls())
             return future
         self._calls.append(call)
         loop = self._loop
@@ -399,7 +371,7 @@ class Engine:
         elif not self._calls_queued:
             self._calls_queued = True
             try:
-                loop.call_soon_threadsafe(self._take_calls)
+                loop.call_soon_threadsafe(self._dispatch_calls)
             except RuntimeError:
                 self._refuse_calls()
         return future
@@ -423,7 +395,7 @@ class Engine:
         else:
             service.call(call)
 
-    def _take_calls(self) -> None:
+    def _dispatch_calls(self) -> None:
         self._calls_queued = False
         calls, service = self._calls, self._service
         if service is None:
@@ -433,7 +405,7 @@ class Engine:
         service.shard.settle()
         if calls and self._loop is not None and not self._calls_queued:
             self._calls_queued = True  # clients have their turn before the rest
-            self._loop.call_soon(self._take_calls)
+            self._loop.call_soon(self._dispatch_calls)
 
     def _refuse_calls(self) -> None:
         self._calls_queued = False
@@ -445,28 +417,27 @@ class Engine:
             call.finish(TryAgain("the node does not run; the command was not executed"))
 
     def _ask(self, name: str, *fields: Any) -> Future:
-        future = Future((name, *fields))
-        self._in_loop_soon(future, lambda service: service.shard.ask(future, Request(name, fields)))
-        return future
+        future, request = Future((name, *fields)), Request(name, fields)
+        return self._in_loop_soon(future, lambda service: service.shard.ask(future, request))
 
     def _settings_changed(self) -> None:
         """In any thread: a program may change them, too."""
         if self.in_loop() and self._service is not None:
-            self._service.take_settings()
+            self._service.apply_settings()
         else:
-            self._in_loop_soon(Future(("config",)), Service.take_settings)
+            self._in_loop_soon(Future(("config",)), Service.apply_settings)
 
-    def _in_loop_soon(self, future: Future, action: Callable[[Service], None]) -> None:
-        loop, service = self._loop, self._service
-        if loop is None or service is None or self._ended.is_set():
-            future.set(TryAgain("the node does not run; nothing was done"))
-            return
+    def _in_loop_soon(self, future: Future, action: Callable[[Service], object]) -> Future:
+        """Schedule `action`, which completes `future`, on the serving loop. Returns `future`."""
         if self.in_loop():
             future.giver = threading.get_ident()
-        try:
-            loop.call_soon_threadsafe(action, service)
-        except RuntimeError:
-            future.set(TryAgain("the node does not run; nothing was done"))
+        loop, service = self._loop, self._service
+        if loop is not None and service is not None and self.running:
+            with contextlib.suppress(RuntimeError):  # the loop has just closed
+                loop.call_soon_threadsafe(action, service)
+                return future
+        future.set(TryAgain("the node does not run; nothing was done"))
+        return future
 
     def catch_up(self) -> Future:
         """Done when this node can answer, and has all that was acknowledged before.
@@ -486,8 +457,7 @@ class Engine:
         def read(service: Service) -> None:
             service.front.reader.catch_up().add_done_callback(partial(has_read, service))
 
-        self._in_loop_soon(future, read)
-        return future
+        return self._in_loop_soon(future, read)
 
     def read(self, name: str, function: Callable[[], Any]) -> Look:
         """Run a function of this program as a read; see `machines.following`."""
@@ -500,18 +470,11 @@ class Engine:
             row.read = True
             waiting = service.waits.begin(row, [name], 0)
             waiting.add_done_callback(lambda done: look.set(done.value))
-            look.parked(lambda: self._leave(waiting))
+            look.parked(waiting.abandon)
             service.shard.settle()
 
         self._in_loop_soon(look, begin)
         return look
-
-    def _leave(self, waiting: Future) -> None:
-        """Who waited is gone."""
-        loop = self._loop
-        if isinstance(waiting, Parked) and loop is not None:
-            with contextlib.suppress(RuntimeError):  # it is closed
-                loop.call_soon_threadsafe(waiting.leave, None)
 
     def change(self, op: str, nid: str, addr: str = "") -> Future:
         """Change the membership: op as `RaftNode.request_change` says; the answer is True."""
@@ -528,8 +491,7 @@ class Engine:
     def begin_backup(self) -> Future:
         """Begin a backup of now for a client that fetches it; the answer is its name."""
         future = Future(("backup",))
-        self._in_loop_soon(future, lambda service: service.shard.saving.backups.begin(future))
-        return future
+        return self._in_loop_soon(future, lambda at: at.shard.saving.backups.begin(future))
 
     def read_backup(self, name: str, offset: int) -> Future:
         """A piece of it; see `Backups.read`."""
@@ -540,5 +502,4 @@ class Engine:
     def checkpoint(self, filename: str | None = None) -> Future:
         """Write a snapshot now; the answer is its path, or `filename`, where a copy then lies."""
         future = Future(("checkpoint",))
-        self._in_loop_soon(future, lambda service: service.shard.saving.want(future, filename))
-        return future
+        return self._in_loop_soon(future, lambda at: at.shard.saving.want(future, filename))

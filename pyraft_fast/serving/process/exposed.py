@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyraft_fast.address import is_loopback
 from pyraft_fast.errors import Denied
-from pyraft_fast.serving.process.startup import first_place, host_of
+from pyraft_fast.serving.process.startup import host_of, resolve_host
 from pyraft_fast.settings import Settings
 
 
@@ -16,7 +16,7 @@ def exposure(settings: Settings) -> list[str]:
             "nodes that prove nothing are let in, as --accept-unproven says; when all nodes have "
             "what the others ask for, start this one without it"
         )
-    if is_loopback(settings.bind_host) or is_loopback(first_place(settings.bind_host)):
+    if is_loopback(settings.bind_host) or is_loopback(resolve_host(settings.bind_host)):
         return said
     if _lets_anyone_in(settings) and not settings.protected:
         said.append(

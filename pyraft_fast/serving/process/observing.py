@@ -45,9 +45,7 @@ def gather(host: Host, settings: Settings, service: Service) -> dict[str, Any]:
         evicts=settings.eviction != NO_EVICTION,
         processes={
             "serving": usage_of(os.getpid()),
-            "consensus": usage_of(found["consensus_pid"])
-            if found["consensus_pid"]
-            else Usage(0, 0),
+            "consensus": usage_of(found["consensus_pid"]),
         },
         databases={
             str(store.number): (len(store.data), len(store.deadlines))

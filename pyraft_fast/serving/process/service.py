@@ -16,13 +16,13 @@ from pyraft_fast.future import Future
 from pyraft_fast.serving.callbacks import Callbacks
 from pyraft_fast.serving.clients import connection_commands
 from pyraft_fast.serving.clients.calls import Call
-from pyraft_fast.serving.clients.connection import Herald
+from pyraft_fast.serving.clients.connection import Fanout
 from pyraft_fast.serving.clients.door import Door
 from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.permissions import Permissions
 from pyraft_fast.serving.clients.ports import Ports
 from pyraft_fast.serving.clients.subscribing import close_all
-from pyraft_fast.serving.clients.switching import Switching
+from pyraft_fast.serving.clients.switching import SentinelEvents
 from pyraft_fast.serving.clients.tracking import Tracking
 from pyraft_fast.serving.clients.waiting import Waits
 from pyraft_fast.serving.clients.watching import Watching
@@ -70,10 +70,10 @@ class Service:
         store = host.store
         users, channels, changes = store.databases.users, store.channels, store.changes
         users.propose, users.catch_up = partial(self.propose, USERS_LEVEL), shard.reader.catch_up
-        channels.courier = Herald(front, shard.applier)
+        channels.courier = Fanout(front, shard.applier)
         changes.tracking = Tracking(front, shard.applier, changes.switched)
         changes.share = self._share
-        self.switching = Switching(channels, host.nid, settings.sentinel_name)
+        self.switching = SentinelEvents(channels, host.nid, settings.sentinel_name)
         self._is_removed = False
         self.status: dict[str, Any] = {}
         self.born = time.monotonic()
@@ -95,7 +95,7 @@ class Service:
             )
         self.shard.begin()
 
-    def take_settings(self) -> None:
+    def apply_settings(self) -> None:
         """They have changed, by CONFIG SET or by the program."""
         self.front.slow_log.choose(self.settings)
         self.front.limit_clients(self.settings.clients_max)
@@ -128,7 +128,7 @@ class Service:
     def role_changed(self) -> None:
         if (self.shard.role.role == REMOVED) != self._is_removed:
             self._removal_changed()
-        self.switching.take_role(self.shard.role)
+        self.switching.role_changed(self.shard.role)
         self.readiness.changed()
 
     def _removal_changed(self) -> None:
@@ -208,7 +208,7 @@ class Service:
         if self.shard.is_stopping:
             return
         if self.shard.consensus is not None:
-            self.shard.ask_status(self._status_came)
+            self.shard.ask_status(self._status_received)
         self.shard.second_passed()
         self.front.second_passed(self.settings.idle_seconds_max)
         self.door.save()
@@ -217,12 +217,12 @@ class Service:
         self.front.watching.second_passed()
         self.loop.call_later(STATUS_SECONDS, self.refresh_status)
 
-    def _status_came(self, status: dict[str, Any]) -> None:
+    def _status_received(self, status: dict[str, Any]) -> None:
         self.status = status
         self.readiness.second_passed(status)
-        self.shard.clocks.take_status(status)
-        self.switching.take_members(self.shard.applier.members.members)
-        self.switching.take_status(status.get("peers", []))
+        self.shard.clocks.update_status(status)
+        self.switching.update_members(self.shard.applier.members.members)
+        self.switching.update_status(status.get("peers", []))
 
     def stop(self, seconds: float) -> None:
         """Stop in order, see `stopping`, within about `seconds`; `stopped` is set at the end."""

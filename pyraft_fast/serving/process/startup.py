@@ -18,8 +18,6 @@ from pyraft_fast.storage import names
 from pyraft_fast.storage.lock import lock_folder
 from pyraft_fast.storage.snapshot import remove_leftovers
 
-__all__ = ["clean_folder", "doubts", "listen", "lock_folder", "make_folder"]
-
 CLIENT_BACKLOG: Final = 511
 PEER_BACKLOG: Final = 128
 ANYWHERE: Final = frozenset({"0.0.0.0", "::"})  # to listen on; nobody can be reached there
@@ -119,7 +117,7 @@ def _doubts_about_address(settings: Settings) -> list[str]:
             f"others are told to find this one at {settings.addr}, where they find themselves; "
             f"give an address of this machine with -a{listening}"
         ]
-    if not is_loopback(settings.bind_host) and is_loopback(first_place(settings.bind_host)):
+    if not is_loopback(settings.bind_host) and is_loopback(resolve_host(settings.bind_host)):
         return [
             f"{settings.bind_host} stands for this machine alone here (see /etc/hosts), so nobody "
             "else can reach this node; give an address of this machine with -a, or add "
@@ -138,7 +136,7 @@ def _lists_other_machines(settings: Settings) -> bool:
     return any(host[:1].isdigit() and not is_loopback(host) for host in hosts)
 
 
-def first_place(host: str) -> str:
+def resolve_host(host: str) -> str:
     """The IP on which `listen` listens for `host`; "" where it cannot."""
     try:
         return str(_place(host, 0)[-1][0])

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from pyraft_fast.serving.clients.ports import Ports
     from pyraft_fast.serving.process.service import Service
 
-LOOK_SECONDS: Final = 0.01  # between looks at what is waited for
+POLL_SECONDS: Final = 0.01  # between looks at what is waited for
 LEAVE_SECONDS_MAX: Final = 1.2  # consensus gives up to hand over before that
 END_SECONDS_MAX: Final = 0.5
 QUIET_SECONDS: Final = 0.25  # of the log, when all nodes stop: nobody needs a majority any more
@@ -78,7 +78,7 @@ class Stopping:
             self._refuse_rest()  # nobody is there to send it to
         may_wait = service.shard.can_answer and service.loop.time() < self._until
         if may_wait and not self._is_finished():
-            service.loop.call_later(LOOK_SECONDS, self._finish)
+            service.loop.call_later(POLL_SECONDS, self._finish)
         else:
             self._leave()
 
@@ -128,16 +128,8 @@ class Stopping:
     def _left(self) -> None:
         """Consensus is alone with its log, or takes too long; it may have ended, too."""
         if not self._is_over:
-            self._service.shard.take_rest()
-            self._wrap_up()
-
-    def _wrap_up(self) -> None:
-        """The place for what is to be written last.
-
-        Everybody has an answer, the data are those of the last entry that is certain, no other one
-        comes, and consensus still takes snapshots.
-        """
-        self._service.shard.write_last(self._end)
+            self._service.shard.apply_remaining()
+            self._service.shard.write_last(self._end)
 
     # End
 
@@ -161,7 +153,7 @@ class Stopping:
         if before.role == "leader":
             service.shard.callbacks.tell("on_leader_lost")
         # What stood behind the last answers is to be read, too.
-        self._silent_at = max(self._silent_at, service.loop.time() + LOOK_SECONDS)
+        self._silent_at = max(self._silent_at, service.loop.time() + POLL_SECONDS)
         self._close()
 
     def _close(self) -> None:
@@ -171,7 +163,7 @@ class Stopping:
         if now >= self._silent_at:
             service.front.close_clients()
         if service.front.clients and now < self._silent_at + UNREAD_SECONDS_MAX:
-            service.loop.call_later(LOOK_SECONDS, self._close)
+            service.loop.call_later(POLL_SECONDS, self._close)
             return
         if self._ports is not None:
             self._ports.close()

@@ -8,7 +8,6 @@ to answer the clients that wait at this node.
 
 from __future__ import annotations
 
-import logging
 import os
 import time
 from collections.abc import Callable, Iterator
@@ -40,8 +39,6 @@ from pyraft_fast.worker.data.codes import DATABASE, PLAIN, SCRIPT, thaw_in_steps
 from pyraft_fast.worker.data.dice import Dice
 from pyraft_fast.worker.data.store import Store
 
-logger = logging.getLogger(__name__)
-
 POSITION_BITS: Final = 20  # of a dice seed: the command's place in its entry
 RIDING: Final = 1 << 19  # in the place of a read that rides in a batch: no command's place
 RUN_SECONDS: Final = 0.0001  # of applying what nobody waits for, before others may run
@@ -67,7 +64,7 @@ class Applier:
         membership_changed: Callable[[], None],
         track: Track | None = None,
         foreign: dict[str, Meaning] | None = None,
-        has_new_others: Callable[[], bool] = lambda: False,
+        has_new_others: Callable[[], bool] | None = None,
     ) -> None:
         self._host = host
         self._rows = rows
@@ -383,7 +380,7 @@ class Applier:
         """The handler for a command of the log; a node without it cannot keep up."""
         version = self._rows.version
         row: Row | None = self._rows.find_logged(offset, words[0])
-        if row is None and self._has_new_others():  # at level 1: nobody could know before
+        if row is None and self._has_new_others and self._has_new_others():  # only at level 1
             raise Unable(self.index, str(words[0]).lower(), UNSTATED, is_begun=True)
         if row is None:
             where = f" of the worker at offset {offset}" if offset else ""
@@ -399,13 +396,13 @@ class Applier:
         return noted
 
     def _config(self, payload: bytes) -> None:
-        self._take_membership(payload)
+        self._set_membership(payload)
         self.sessions.keep(member.incarnation for member in self.members.members)
         for store in self._host.store.databases.all():
             store.watches.keep(member.incarnation for member in self.members.members)
         self._membership_changed()
 
-    def _take_membership(self, payload: bytes) -> None:
+    def _set_membership(self, payload: bytes) -> None:
         self.membership = payload
         self.members = read_members(payload)
         self.sessions.bar(self.members.removed)
@@ -453,7 +450,7 @@ class Applier:
                     store.load_thawed(item.key, thawed, item.deadline_ms)
                 item = thawed = None
         self._load_slice(store, slice_)
-        self._take_over(meta)
+        self._restore_meta(meta)
 
     def _load_slice(self, store: Store, items: list[Item]) -> None:
         """Take items of a snapshot that are not long; none are left in the list."""
@@ -462,7 +459,7 @@ class Applier:
                 store.load_item(key, code, value, deadline_ms)
         items.clear()
 
-    def _take_over(self, meta: Meta) -> None:
+    def _restore_meta(self, meta: Meta) -> None:
         if meta.agreement:
             self._host.store.agree(read_agreement(meta.agreement))
         self.index = self._host.store.version = meta.index
@@ -472,7 +469,7 @@ class Applier:
         self.commands = self.log_bytes = 0
         self.sessions.replace(meta.sessions)
         self._track.replace(meta.index, meta.digests)
-        self._take_membership(meta.membership)
+        self._set_membership(meta.membership)
         start = self._proposer.start
         self._proposer.covered(self.sessions.last(self.incarnation, start) if start else 0)
         self._read_queue.clock_ms = max(self._read_queue.clock_ms, meta.time_ms)

@@ -15,7 +15,6 @@ from __future__ import annotations
 from typing import Any, NamedTuple, TypeAlias
 
 from pyraft_fast._entry import Batch
-from pyraft_fast.errors import RaftException, TryAgain
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.row import Row
 
@@ -63,16 +62,3 @@ class SentBatch:
     def payload(self) -> bytes:
         """All commands, encoded."""
         return self._parts[0] if len(self._parts) == 1 else b"".join(self._parts)
-
-
-def refuse(ops: Ops, error: RaftException, dirty: list[Origin]) -> None:
-    """Answer everybody in a batch with `error`; a riding read is told to try again."""
-    retry = TryAgain("the read was behind a write without an answer; it was not executed")
-    for op in ops:
-        if isinstance(op, Ride):
-            origin = op.origin
-            origin.refuse(retry)
-        else:
-            origin = op
-            origin.refuse(error)
-        origin.wake(dirty)

@@ -74,7 +74,7 @@ class Clocks:
             return self._host.store.now_ms
         return steady_ms() + self._steady_to_log_ms
 
-    def take_part(self, leads: bool, serves: bool) -> None:
+    def role_changed(self, leads: bool, serves: bool) -> None:
         """The node's part in the cluster changed, or the level of the agreement."""
         began = leads and not self._leads
         self._leads = leads
@@ -84,7 +84,7 @@ class Clocks:
             self._settle(0)
         elif began or not self.is_settled:
             self._since = self._loop.time()
-            self._owner.ask_status(self.take_status)
+            self._owner.ask_status(self.update_status)
 
     def agreed(self) -> None:
         """Another agreement is in force: the level says which clock the leader goes by."""
@@ -97,7 +97,7 @@ class Clocks:
             self.is_settled = True
             self._owner.update_serving()
 
-    def take_status(self, status: dict[str, Any]) -> None:
+    def update_status(self, status: dict[str, Any]) -> None:
         """What consensus says of its clock; about every second."""
         if "clock_ms" not in status:
             return
@@ -107,7 +107,7 @@ class Clocks:
         if self._host.store.level > 1:
             if self._leads:
                 self._judge()
-            self._look()
+            self._warn_about_skew()
 
     def _judge(self) -> None:
         """Where this node leads: correct what a majority says is wrong."""
@@ -124,7 +124,7 @@ class Clocks:
         elif said is not None or self._loop.time() - self._since > WAIT_SECONDS:
             self._settle(0)
         else:
-            self._loop.call_later(0.05, self._owner.ask_status, self.take_status)
+            self._loop.call_later(0.05, self._owner.ask_status, self.update_status)
             return
         if abs(ahead) > MOVED_MS and said is not None:
             self._owner.versions.propose_shift(said)
@@ -141,7 +141,7 @@ class Clocks:
         latest = self._host.store.shift_ms + UNTOLD_MS
         return {nid: at for nid, at in others.items() if at < latest}
 
-    def _look(self) -> None:
+    def _warn_about_skew(self) -> None:
         """Name clocks that are wrong."""
         off = {"this machine": self.off_ms}
         if self._leads:

@@ -7,10 +7,11 @@ loop gives it an `Events` to call back, always from the loop's own thread.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, Protocol
 
 from pyraft_fast.link.pipe import Ready, RoleFact
+from pyraft_fast.serving.replica.propose import ProposalSink
 
 
 @dataclass(slots=True)
@@ -25,8 +26,8 @@ class Events:
     fatal: Callable[[int, str], None]
     records: Callable[[], None]
     ended: Callable[[str], None]  # the process is gone; the text says how
-    digests: Callable[[str, bytes], None] = lambda nid, note: None  # from the guard of that node
-    snapshot: Callable[[], None] = lambda: None  # there is none that could be sent to others
+    digests: Callable[[str, bytes], None]  # from the guard of that node
+    snapshot: Callable[[], None]  # there is none that could be sent to others
 
 
 @dataclass(slots=True)
@@ -34,24 +35,15 @@ class Request:
     """Something asked of consensus that DONE will answer."""
 
     name: str
-    fields: Sequence[Any] = field(default_factory=list)
+    fields: Sequence[Any] = ()
 
 
-class Consensus(Protocol):
+class Consensus(ProposalSink, Protocol):
     """The way to one running consensus process."""
 
     @property
     def pid(self) -> int:
         """Its process id."""
-
-    def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
-        """Send one batch to be appended to the log; whether `add` may add to it for now."""
-
-    def add(self, count: int, payload: bytes) -> bool:
-        """Add commands to the batch that was sent last; False when it is too late or too much."""
-
-    def is_behind(self) -> bool:
-        """Whether it has not yet taken all that it was sent."""
 
     def read(self, context: int, by_lease: bool) -> None:
         """Ask for a read index, by the leader's lease if it holds one; may be lost."""

@@ -44,7 +44,7 @@ cdef class Proposer:
     cdef _enter(self, Origin origin, OpenBatch batch, Py_ssize_t writes)
     @cython.locals(most=Py_ssize_t, is_long=cython.bint)
     cdef _close_full(self, OpenBatch batch, Py_ssize_t nbytes)
-    cpdef Py_ssize_t seats(self, Origin origin) except? -1
+    cpdef Py_ssize_t rides_left(self, Origin origin) except? -1
     cpdef bint may_ride(self, Origin origin) except -1
     cpdef ride(self, Origin origin, row, words)
     cdef _first(self, OpenBatch batch)

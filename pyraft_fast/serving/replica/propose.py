@@ -11,7 +11,6 @@ batch stays in the session, re-sent in order, since the log only takes a session
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
@@ -19,21 +18,19 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._entry import add_command
 from pyraft_fast._system import monotonic_ns
-from pyraft_fast.errors import ClusterDown, CommandError, RaftException, Uncertain, check
+from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain, check
 from pyraft_fast.limits import (
     ANSWER_SECONDS_MAX,
     LEADERLESS_SECONDS_MAX,
     PENDING_BATCHES_MAX,
     PENDING_BYTES_MAX,
 )
-from pyraft_fast.serving.replica.batches import OpenBatch, Ops, Ride, SentBatch, refuse
+from pyraft_fast.serving.replica.batches import OpenBatch, Ops, Ride, SentBatch
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.rounds import ReadGroup
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.serving.replica.timing import Tally, Times
-
-logger = logging.getLogger(__name__)
 
 SWEEP_SECONDS: Final = 0.05  # how often overdue commands are looked for while any waits
 ANSWER_SECONDS: Final = ANSWER_SECONDS_MAX - 4 * SWEEP_SECONDS
@@ -45,7 +42,7 @@ UNSENT_BATCHES_MAX: Final = PENDING_BATCHES_MAX
 TIMED_ONE_IN: Final = 8  # batches; a power of two
 
 
-def hurried(now: float, serving: bool) -> float:
+def timeout_clock(now: float, serving: bool) -> float:
     """By which time to judge who waits: without a leader nothing comes of waiting for long.
 
     An ordinary election is over much sooner.
@@ -111,7 +108,7 @@ class Proposer:
     def write(self, origin: Origin, words: Sequence[Any], offset: int) -> None:
         """Put a write into the open batch; raises CommandError when it cannot be encoded."""
         if origin.idle_writes:
-            self.take_waiting(origin)
+            self.propose_queued(origin)
         batch = self.open
         nbytes = add_command(batch.commands, words, offset)
         self._enter(origin, batch, 1)
@@ -140,7 +137,7 @@ class Proposer:
             self._close()
             self._send_unsent()
 
-    def seats(self, origin: Origin) -> int:
+    def rides_left(self, origin: Origin) -> int:
         """How many more reads of an origin may ride in the open batch.
 
         All that ride are answered in one go, however slowly their client reads.
@@ -196,7 +193,7 @@ class Proposer:
         self._arm()
         self._schedule()
 
-    def take_waiting(self, origin: Origin) -> None:
+    def propose_queued(self, origin: Origin) -> None:
         """Put the writes among the reads of `origin` into batches, and the reads around them.
 
         They were waiting to be answered without the log, and now that may not be.
@@ -205,7 +202,7 @@ class Proposer:
         while reads:
             group, row, words = reads[0]
             if row.write:
-                if len(origin.reads) > self.seats(origin):
+                if len(origin.reads) > self.rides_left(origin):
                     break  # it is looked at again when its client has read what is before it
                 batch = self.open
                 try:
@@ -453,7 +450,7 @@ class Proposer:
 
         A batch may have waited longer than one before it, by what came into it from the reads.
         """
-        now = hurried(now, self.serving)
+        now = timeout_clock(now, self.serving)
         oldest = now - ANSWER_SECONDS
         is_open_late = bool(self.open.ops) and self.open.born <= oldest
         unsent, sent = len(self._unsent), len(self._sent)
@@ -473,7 +470,11 @@ class Proposer:
     def _refuse(self, ops: Ops, error: RaftException) -> None:
         """Answer everybody in a batch with `error`."""
         self.refused.fail(error, len(ops))
-        refuse(ops, error, self.dirty)
+        retry = TryAgain("the read was behind a write without an answer; it was not executed")
+        for op in ops:
+            origin = op.origin if isinstance(op, Ride) else op
+            origin.refuse(error if origin is op else retry)
+            origin.wake(self.dirty)
 
     def _give_up_sent(self, count: int) -> None:
         """Answer the first sent batches, which stay in the session."""

@@ -38,6 +38,6 @@ cdef class Reader:
     cdef bint is_idle(self, Origin origin, Row row, words) except -1
     cdef ReadGroup join_idle(self, Origin origin, Row row, words, ReadGroup group)
     cpdef bint write_idle(self, Origin origin, Row row, words) except -1
-    cdef bint _take_idle(self, Origin origin, ReadGroup group, Row row, words) except -1
-    cpdef look_once(self, Row row, words)
+    cdef bint _answer_idle(self, Origin origin, ReadGroup group, Row row, words) except -1
+    cpdef sample_idle(self, Row row, words)
     cdef _look(self, Row row, words)

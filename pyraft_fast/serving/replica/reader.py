@@ -175,7 +175,7 @@ class Reader:
                             value = group.error
                             row.tally.fail(value)
                         origin.take(value, row)
-                    elif not self._take_idle(origin, group, row, words):
+                    elif not self._answer_idle(origin, group, row, words):
                         reads = origin.reads
                         warm = 0
                         if not origin.may_read():
@@ -201,7 +201,7 @@ class Reader:
         if row.idle_rest > 0:
             row.idle_rest -= 1
         else:
-            self.look_once(row, words)
+            self.sample_idle(row, words)
         return False
 
     def join_idle(
@@ -232,34 +232,34 @@ class Reader:
         self.join_idle(origin, row, words, None)
         return True
 
-    def _take_idle(self, origin: Origin, group: ReadGroup, row: Row, words: list[Any]) -> bool:
+    def _answer_idle(self, origin: Origin, group: ReadGroup, row: Row, words: list[Any]) -> bool:
         """The next read of an origin is such a write, and its round is over.
 
         False: it is a write now.
         """
         value = group.error
         if value is None:
-            value = self._look(row, words)
+            value = self._try_idle(row, words)
             if value is NotImplemented:
                 if self.gate.closed is None:
-                    self.proposer.take_waiting(origin)
+                    self.proposer.propose_queued(origin)
                     return False
                 value = self.gate.closed
         origin.pop_read(row)
         origin.take(value, row)
         return True
 
-    def look_once(self, row: Row, words: list[Any]) -> None:
+    def sample_idle(self, row: Row, words: list[Any]) -> None:
         """For the score alone, as a read that runs now."""
         self.reading = True
         try:
             with self.host.data_lock:
                 self.host.store.begin_read(self.read_queue.clock_ms)
-                self._look(row, words)
+                self._try_idle(row, words)
         finally:
             self.reading = False
 
-    def _look(self, row: Row, words: list[Any]) -> Any:
+    def _try_idle(self, row: Row, words: list[Any]) -> Any:
         """What a write answers if it changes nothing; NotImplemented if it may. Keeps the score."""
         value: Any = NotImplemented
         try:

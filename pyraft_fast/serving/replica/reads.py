@@ -34,7 +34,7 @@ from pyraft_fast.read_level import (
     parse_level,
 )
 from pyraft_fast.serving.replica.origin import Origin
-from pyraft_fast.serving.replica.propose import ANSWER_SECONDS, GATHER_SECONDS, hurried
+from pyraft_fast.serving.replica.propose import ANSWER_SECONDS, GATHER_SECONDS
 from pyraft_fast.serving.replica.rounds import NEVER_NS, ReadGroup, Rounds
 from pyraft_fast.serving.replica.timing import Times
 
@@ -242,11 +242,8 @@ class ReadQueue:
             self._loop.call_later(RETRY_SECONDS, self._retry, context)
 
     def _retry(self, context: int) -> None:
-        group = self._asked.pop(context, None)
-        if group is not None and self.serving:
-            self._ask(group)
-        elif group is not None:
-            self._asked[context] = group
+        if self.serving and context in self._asked:
+            self._ask(self._asked.pop(context))
 
     def applied(self, index: int) -> None:
         """Entries up to `index` are applied: confirm who waited for that."""
@@ -268,7 +265,7 @@ class ReadQueue:
         for level in (self.linearizable, self.lease):
             if level.open.origins and level.open.deadline <= late:
                 self._held.append(level.take())  # who comes now waits from now on
-        now = hurried(now, self.serving)
+        now = timeout_clock(now, self.serving)
         groups = [group for group in self._asked.values() if group.deadline <= now]
         for group in groups:
             del self._asked[group.context]

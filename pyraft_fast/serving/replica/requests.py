@@ -14,9 +14,7 @@ from pyraft_fast.serving.replica.propose import ANSWER_SECONDS
 
 def error_of(code: str, text: str) -> RaftException:
     """The error a code word stands for; membership is what is mostly refused with plain ERR."""
-    for kind in (
-        errors.TryAgain, errors.ClusterDown, errors.Uncertain, errors.Loading,
-    ):  # fmt: skip
+    for kind in (errors.TryAgain, errors.ClusterDown, errors.Uncertain, errors.Loading):
         if kind.code == code:
             return kind(text)
     return errors.MembershipError(text)

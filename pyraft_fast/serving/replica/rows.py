@@ -64,12 +64,6 @@ class Rows:
     rows that work on other keys, and all others have those of offset 0.
     """
 
-    __slots__ = (
-        "_connection", "_host", "_inside", "_known", "_logged_inside", "_versions", "_watched",
-        "failures", "known", "logged", "noted", "stopwatch", "tallies", "unknown", "version",
-        "waits",
-    )  # fmt: skip
-
     def __init__(self, host: Host, versions: Versions, about_connections: Commands) -> None:
         self._host = host
         self._versions = versions
@@ -115,9 +109,7 @@ class Rows:
         if row is None or (low in GIVING_WAY and self._entry(0, low) is not None):
             row = self.find_at(offset, name)
         if row is not None and row.refusal is None:
-            remember(self.known_at(offset), name, row)
-        if version != self.version:
-            self._changed()
+            self._cache(self.known_at(offset), name, row, version)
         return row
 
     def reset_stats(self) -> None:
@@ -160,9 +152,7 @@ class Rows:
             row = self._waiting(row, marks_of(function).waits_if)
         elif function is do_once:
             row = carrying(self, row)
-        remember(self._known.setdefault(offset, {}), name, row)
-        if version != self.version:  # a table changed in another thread meanwhile
-            self._changed()
+        self._cache(self._known.setdefault(offset, {}), name, row, version)
         return row
 
     def _resolve_inside(self, offset: int, name: str) -> Row | None:
@@ -187,9 +177,7 @@ class Rows:
                 row = carrying(self, inner)
             else:
                 row = inner if row.whole is row else self._waiting(inner, row.waits_if)
-        remember(self._known.setdefault(offset, {}), name, row)
-        if version != self.version:
-            self._changed()
+        self._cache(self._known.setdefault(offset, {}), name, row, version)
         return row
 
     def find_logged(self, offset: int, name: Any) -> Row | None:
@@ -213,9 +201,7 @@ class Rows:
         row.write = True
         self._count(row, row.name)
         if not offset:
-            remember(self.logged, name, row)
-        if version != self.version:
-            self._changed()
+            self._cache(self.logged, name, row, version)
         return row
 
     def _find_inside(self, offset: int, name: str) -> Row | None:
@@ -231,9 +217,7 @@ class Rows:
         row = Row(name_in(name.lower(), number), function, 1, UNLIMITED, self.failures)
         row.write, row.offset = True, offset
         self._count(row, name.lower())
-        remember(self._logged_inside, (offset, name), row)
-        if version != self.version:
-            self._changed()
+        self._cache(self._logged_inside, (offset, name), row, version)
         return row
 
     def _entry(self, offset: int, name: str) -> table.Row | None:
@@ -314,9 +298,15 @@ class Rows:
 
     def note(self, name: str, noted: Noted, version: int) -> None:
         """Keep what stands for a row of the log at offset 0; `version` is from before that."""
-        remember(self.noted, name, noted)
-        if version != self.version:  # as above
-            self.noted.clear()
+        self._cache(self.noted, name, noted, version)
+
+    def _cache(self, known: dict[NameT, RowT], name: NameT, row: RowT, version: int) -> None:
+        """Cache a row that was looked up at `version`, under its name as typed."""
+        if len(known) >= SPELLINGS_MAX:
+            known.clear()
+        known[name] = row
+        if version != self.version:  # another thread has changed a table meanwhile
+            self._changed()
 
     def agreed(self) -> None:
         """Of Store: from here on commands may mean something else."""
@@ -351,10 +341,3 @@ def nowhere() -> CommandError:
 def too_early() -> TryAgain:
     """The error for a command that some nodes may not understand."""
     return TryAgain("other databases came into the log before all nodes knew them; try again")
-
-
-def remember(known: dict[NameT, RowT], name: NameT, row: RowT) -> None:
-    """Keep a row under the name as typed; too many spellings begin anew."""
-    if len(known) >= SPELLINGS_MAX:
-        known.clear()
-    known[name] = row

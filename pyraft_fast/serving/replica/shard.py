@@ -39,7 +39,6 @@ from pyraft_fast.serving.replica.restarts import Restarts
 from pyraft_fast.serving.replica.roles import NO_ROLE, callbacks_of, line_of, shown
 from pyraft_fast.serving.replica.rounds import Barrier
 from pyraft_fast.serving.replica.rows import Rows
-from pyraft_fast.serving.replica.spare_time import SpareTime
 from pyraft_fast.serving.snapshots.saving import Saving
 from pyraft_fast.serving.soon import Soon
 from pyraft_fast.serving.upgrades import standstill
@@ -57,6 +56,7 @@ from pyraft_fast.worker.records import Commands
 logger = logging.getLogger(__name__)
 
 SLICE_SECONDS: Final = 0.01  # of applying, before sockets are looked at again
+CHORE_PAUSE_SECONDS: Final = 0.005  # between steps, about as long as one takes
 TAKE_BYTES: Final = MIB // 4
 RECENT_MAX: Final = 50
 LOGGED: Final = (_entry.KIND_NOOP, _entry.KIND_COMMANDS, _entry.KIND_CONFIG)
@@ -103,6 +103,7 @@ class Shard(VersionOwner):
         self.dirty: list[Origin] = []
         self._attends = False  # consensus knows that clients wait for what others write
         self._drain_soon, self.settle_soon = Soon(loop, self.drain), Soon(loop, self.settle)
+        self._chores_soon = Soon(loop, self._do_chores, CHORE_PAUSE_SECONDS)
         self.versions = Versions(host, loop, self, settings.folder)
         self.versions.accepts_changes = settings.accept_changes
         self.versions.databases = settings.databases
@@ -153,7 +154,8 @@ class Shard(VersionOwner):
             self.host.store.clear()  # the log and its snapshots alone say what the data is
             self._replaced()
         self.versions.look()
-        self.spare_time = SpareTime(self.loop, self.host)
+        # Handlers of extra workers run in their own threads, and may leave chores.
+        self.host.store.chores.wake = partial(self.loop.call_soon_threadsafe, self._chores_soon)
         self._start_consensus()
 
     def _start_consensus(self) -> None:
@@ -235,7 +237,7 @@ class Shard(VersionOwner):
         leads = now.role == "leader" and now.serving
         self.versions.lead(leads, self.applier.founded_ms >= self.started_ms)
         # A leader that still reads its log is shown as a follower, but nobody tells it the time.
-        self.clocks.take_part(leads, now.serving and now is self._said)
+        self.clocks.role_changed(leads, now.serving and now is self._said)
         self.update_serving()
         if self.gate.loading != (self._is_blocked or not self._is_whole):
             self.update_loading()  # what blocks a follower does not block a leader
@@ -429,8 +431,6 @@ class Shard(VersionOwner):
                 if time.monotonic() > until:
                     self._drain_soon()
                     break
-        except Unable as error:
-            self._stand_still(error)
         except Exception as error:
             self._apply_failed(error)
         if not self.guard.turn():  # before any answer leaves
@@ -442,15 +442,9 @@ class Shard(VersionOwner):
         if self._is_whole and not self.is_stopping:  # nobody would wait for its end
             self.saving.write_if_due()
 
-    def _stand_still(self, error: Unable) -> None:
-        """Go no further than the entry before one that this program cannot run."""
-        self.applier.index = error.index - 1
-        self.standstill.begin(error)
-        self.update_loading()
-
     def drain_to_removal(self) -> bool:
         """Apply all there will be; whether it ends with this node's removal, or goes beyond."""
-        self.take_rest()
+        self.apply_remaining()
         return self.applier.incarnation in self.applier.members.removed
 
     def _drain_some(self, consensus: Consensus) -> bool:
@@ -462,7 +456,7 @@ class Shard(VersionOwner):
         take = self._pass_over if self.standstill.is_fetching else applier.record
         while taken and self._loading is None:
             if self._owner.waits.waiters:
-                self._take_watched(taken[0], take)
+                self._apply_watched(taken[0], take)
             else:
                 take(taken[0])
             taken.popleft()
@@ -475,7 +469,7 @@ class Shard(VersionOwner):
             consensus.release()
         return self._loading is None and not consensus.sleep()
 
-    def _take_watched(self, record: Any, take: Callable[[Any], None]) -> None:
+    def _apply_watched(self, record: Any, take: Callable[[Any], None]) -> None:
         """Take a record, and let those try again who wait for a key that it touched."""
         self._owner.waits.look()
         try:
@@ -494,19 +488,21 @@ class Shard(VersionOwner):
         try:
             while self._loading is None and self._drain_some(consensus):
                 continue
-        except Unable as error:
-            self._stand_still(error)
         except Exception as error:
             self._apply_failed(error)
 
     def _apply_failed(self, error: Exception) -> None:
         """An entry cannot be applied: going on would leave this node with other data."""
-        if isinstance(error, NodeFailure):
-            self.fail(str(error), 1)
-            return
         index = self.applier.index
-        logger.error("applying the log failed behind entry %d", index, exc_info=error)
-        self.fail(f"applying the log failed behind entry {index}: {error!r}", 1)
+        if isinstance(error, Unable):
+            self.applier.index = error.index - 1
+            self.standstill.begin(error)
+            self.update_loading()
+        elif isinstance(error, NodeFailure):
+            self.fail(str(error), 1)
+        else:
+            logger.error("applying the log failed behind entry %d", index, exc_info=error)
+            self.fail(f"applying the log failed behind entry {index}: {error!r}", 1)
 
     def settle(self) -> None:
         """Write out what was answered; connections may go on with what they held."""
@@ -596,6 +592,11 @@ class Shard(VersionOwner):
         self.versions.tick()
         self.host.store.databases.second_passed()
 
+    def _do_chores(self) -> None:
+        with self.host.data_lock:
+            if self.host.store.chores.do_some():
+                self._chores_soon()
+
     def arm(self) -> None:
         """Somebody waits: look for what is overdue from now on."""
         if self._sweeping is None:
@@ -627,7 +628,7 @@ class Shard(VersionOwner):
         self.reader.go_on(error)
         self._owner.resume()
 
-    def take_rest(self) -> None:
+    def apply_remaining(self) -> None:
         """Apply what is left in the ring: nothing more comes."""
         if self.consensus is not None and self._is_whole:
             self._drain_rest(self.consensus)
@@ -636,9 +637,9 @@ class Shard(VersionOwner):
 
     def write_last(self, then: Callable[[], None]) -> None:
         """Leave nothing of the program's own commands to be run again by its next version."""
-        self.writes_last = bool(self.versions.used) and self._is_whole and not self.standstill
-        if not self.writes_last or self.consensus is None:
-            self.writes_last = False
+        is_needed = bool(self.versions.used) and self._is_whole and not self.standstill
+        self.writes_last = is_needed and self.consensus is not None
+        if not self.writes_last:
             then()
         elif self.saving.writer.busy:
             self.loop.call_later(SWEEP_SECONDS, self.write_last, then)

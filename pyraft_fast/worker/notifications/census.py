@@ -19,7 +19,7 @@ from pyraft_fast.limits import DIGESTS_BYTES_MAX
 from pyraft_fast.worker.notifications.channels import KINDS, Channels, Query
 
 LEVEL: Final = 3  # of nodes that answer
-QUESTION, ANSWER = 4, 5  # kinds of notes
+QUESTION, ANSWER = NOTES = 4, 5  # kinds of notes
 VERSION: Final = 2
 ANSWER_SECONDS: Final = 0.5
 PIECE_BYTES: Final = DIGESTS_BYTES_MAX - 64
@@ -66,21 +66,18 @@ class Census:
         """Take a note from another node; False if it is about something else."""
         try:
             match unpackb(note):
-                case [int(kind), _, int(at), int(total), bytes(piece)] if kind in (
-                    QUESTION,
-                    ANSWER,
-                ):
+                case [int(kind), _, int(at), int(total), bytes(piece)] if kind in NOTES:
                     pieces = self._pieces.pop(nid, []) if at else []
                     if at == len(pieces) < PIECES_MAX:  # otherwise a piece was lost
                         self._pieces[nid] = [*pieces, piece]
                         if at + 1 == total:
-                            self._take(nid, unpackb(b"".join(self._pieces.pop(nid))))
+                            self._handle(nid, unpackb(b"".join(self._pieces.pop(nid))))
                     return True
         except ProtocolError:
             pass  # the next reader of notes reports it
         return False
 
-    def _take(self, nid: str, message: Any) -> None:
+    def _handle(self, nid: str, message: Any) -> None:
         match message:
             case [int(number), str(kind), str(pattern), list() | None as names] if kind in KINDS:
                 counts = self._channels.count(Query(kind, pattern, names))

@@ -68,7 +68,7 @@ class Courier(Protocol):
         """Bring one message."""
         tell_each(listeners, message)
 
-    def hand_out(self) -> None:
+    def flush(self) -> None:
         """Bring the gathered messages now."""
         return
 
@@ -97,7 +97,7 @@ class Channels:
 
     def join(self, listener: Listener, kind: str, name: str) -> None:
         """Let somebody hear what comes from now on."""
-        self.courier.hand_out()
+        self.courier.flush()
         if name not in self.of[kind]:
             self.of[kind][name] = {}
             self._count_events(kind, name, 1)
@@ -105,7 +105,7 @@ class Channels:
 
     def leave(self, listener: Listener, kind: str, names: Iterable[str]) -> None:
         """Undo `join` for each name."""
-        self.courier.hand_out()
+        self.courier.flush()
         channels = self.of[kind]
         for name in names:
             listeners = channels[name]
