@@ -459,7 +459,8 @@ class World:
 
     def line(self, line: Any) -> dict[str, Any]:
         plain = (
-            "answered", "unanswered", "owed", "due_bytes", "unweighed", "blocked", "full", "mute",
+            "answered", "unanswered", "unconfirmed", "due_bytes", "unweighed", "blocked",
+            "has_input", "mute",
             "closing", "reading", "writing_paused", "is_held", "seen", "held", "proto",
         )  # fmt: skip
         queued = None if line.transaction is None else len(line.transaction.commands)

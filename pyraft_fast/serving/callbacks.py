@@ -1,8 +1,7 @@
-"""One thread that runs user callbacks, one after the other, in the order events happened.
+"""Runs the user's callbacks in one thread, in the order of their events.
 
-A callback may be slow, block or raise: it costs later callbacks their punctuality and nothing
-else, since neither the serving loop nor consensus ever waits here. What it raises is logged.
-Events are told after the node's state has changed, so a callback sees what it was called for.
+A slow callback delays only later callbacks, and exceptions are logged. An event is queued after the
+node's state has changed, so its callback sees the change.
 """
 
 from __future__ import annotations
@@ -20,9 +19,9 @@ logger = logging.getLogger(__name__)
 
 
 def finish(result: object) -> None:
-    """Raise TypeError if what a callback returned shows that it has not even begun."""
+    """Raise TypeError if a callback returned a coroutine, which nothing would run."""
     if inspect.iscoroutine(result):
-        result.close()  # else there is a warning about it, too
+        result.close()  # avoids the "never awaited" warning
         raise TypeError(
             "it is a coroutine function, and nothing runs that here; start a thread that has an "
             "event loop, as examples/ping_monitor.py does"
@@ -30,10 +29,7 @@ def finish(result: object) -> None:
 
 
 class Callbacks:
-    """The queue and its thread; `tell` may be called from any thread.
-
-    `told` is called with every event at once, for who cannot wait for slow callbacks.
-    """
+    """The event queue and its thread. `on_event` is called for each event without queueing."""
 
     def __init__(self, host: Host, on_event: Callable[[], None] | None = None) -> None:
         self._host = host
@@ -43,7 +39,7 @@ class Callbacks:
         self.failures = 0
 
     def start(self) -> None:
-        """Start the thread; events told before are run now, in order."""
+        """Start the thread. It begins with any events that are already queued."""
         thread = threading.Thread(
             target=self._run, name=f"pyraft-callbacks-{self._host.nid}", daemon=True
         )
@@ -51,13 +47,13 @@ class Callbacks:
         self._thread = thread
 
     def tell(self, event: str) -> None:
-        """Run the node's method of that name, after all that was told before."""
+        """Queue a call of the node's method `event`. Safe to call from any thread."""
         self._events.put(event)
         if self._on_event is not None:
             self._on_event()
 
     def stop(self, timeout: float | None) -> bool:
-        """Run what is queued, then end; False when a callback is still busy after `timeout` s."""
+        """Finish the queued callbacks and stop. Returns False after `timeout` seconds."""
         thread, self._thread = self._thread, None
         if thread is None:
             return True

@@ -134,7 +134,7 @@ def test_without_descriptors_nobody_comes_in_for_a_while(
     world.loop.run_until_complete(crowd())
     assert port.serves(client)
     lines = [record.getMessage() for record in caplog.records]
-    assert lines == ["no more clients can be let in for now: Too many open files"]
+    assert lines == ["cannot accept more clients for now: Too many open files"]
 
 
 def test_closing_ends_a_pause(world: World) -> None:

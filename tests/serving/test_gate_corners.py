@@ -2,7 +2,7 @@
 
 from pyraft_fast.serving.clients import door
 from tests.serving.fake import eventually, running, service
-from tests.serving.test_removal import REFUSED, leave, with_members
+from tests.serving.test_removal import REFUSED, leave
 
 
 def test_a_refused_select_of_database_0_leaves_the_client_there(tmp_path):
@@ -45,7 +45,7 @@ def test_a_monitor_is_not_idle_but_can_be_too_old(tmp_path):
 
 
 def test_clients_stop_waiting_when_their_node_is_removed(tmp_path):
-    with running(tmp_path, with_members()) as node, node.client() as client:
+    with running(tmp_path) as node, node.client() as client:
         client.send("BLPOP queue 0")
         eventually(lambda: node.in_loop(service(node).waits.count_parked))
         leave(node)

@@ -164,7 +164,7 @@ def test_who_would_miss_messages_is_told_by_the_end_of_the_connection(tmp_path: 
         with listening(node, "SUBSCRIBE a") as ear:
             node.in_loop(lambda: service(node).shard._load(path, lambda: None))
             assert ear.ended()
-        assert any("closes 1 clients that subscribe" in line for line in node.lines)
+        assert any("disconnecting 1 subscribers" in line for line in node.lines)
         eventually(lambda: not service(node).front.gate.loading)
         assert other.ask("PUBSUB CHANNELS") == []
 

@@ -18,8 +18,8 @@ logger = logging.getLogger(__name__)
 
 ACCEPTED_MAX: Final = 64  # in one turn of the loop
 KEEPALIVE_SECONDS: Final = 300  # of silence before TCP probes a client
-PAUSE_SECONDS: Final = 0.2  # when nobody can be let in
-# What only the connection at the head of the queue died of (accept(2)); the next one may be well.
+PAUSE_SECONDS: Final = 0.2  # after running out of descriptors
+# These errors concern only one queued connection, so we go on to the next. See accept(2).
 PASSING: Final = frozenset(
     {
         errno.ECONNABORTED, errno.EPROTO, errno.ENETDOWN, errno.ENOPROTOOPT, errno.EHOSTDOWN,
@@ -29,11 +29,7 @@ PASSING: Final = frozenset(
 
 
 class ClientPort:
-    """Lets connections in from construction on. Loop thread only.
-
-    `listener` listens already and is closed by `stop_accepting`; `protocol` makes one for each
-    connection.
-    """
+    """Starts accepting at once, and calls `protocol` for each connection. Loop thread only."""
 
     def __init__(
         self,
@@ -47,13 +43,13 @@ class ClientPort:
         self._transports: WeakSet[asyncio.Transport] = WeakSet()
         self._is_closed = False
         self._is_accepting = True
-        self._is_full = False  # and that was said
+        self._is_full = False  # the warning has been logged
         self._pause: asyncio.TimerHandle | None = None
         listener.setblocking(False)
         loop.add_reader(listener.fileno(), self._accept)
 
     def _accept(self) -> None:
-        """Let in who waits, up to a bound: those who are in must be served, too."""
+        """Accept a bounded number of clients, so that existing ones are still served."""
         for _ in range(ACCEPTED_MAX):
             try:
                 sock, _ = self._listener.accept()
@@ -83,10 +79,10 @@ class ClientPort:
             transport.abort()
 
     def _wait(self, error: OSError) -> None:
-        """No descriptor or no memory: try again a little later."""
+        """Pause after running out of descriptors or memory, or the loop would spin."""
         if not self._is_full:
             self._is_full = True
-            logger.warning("no more clients can be let in for now: %s", error.strerror)
+            logger.warning("cannot accept more clients for now: %s", error.strerror)
         self._loop.remove_reader(self._listener.fileno())
         self._pause = self._loop.call_later(PAUSE_SECONDS, self._go_on)
 
@@ -95,7 +91,7 @@ class ClientPort:
         self._loop.add_reader(self._listener.fileno(), self._accept)
 
     def stop_accepting(self) -> None:
-        """Let nobody in any more; who is in stays."""
+        """Close the listener. Existing connections stay open."""
         if not self._is_accepting:
             return
         self._is_accepting = False
@@ -105,7 +101,7 @@ class ClientPort:
         self._listener.close()
 
     def close(self) -> None:
-        """End it all; what is unsent by now is dropped. The protocols hear of it from the loop."""
+        """Abort all connections. The loop then calls their `connection_lost`."""
         self.stop_accepting()
         self._is_closed = True
         for transport in self._transports:

@@ -21,7 +21,7 @@ NO_ANSWER: Final = object()
 
 
 def too_many_calls() -> TryAgain:
-    """The error for a command that finds no room. A client would simply not be read."""
+    """The program's form of back-pressure. With a client, we stop reading its socket instead."""
     return TryAgain(
         "too many commands of this process wait for their answers; this one was not executed: "
         "wait for some of them, then try it again"
@@ -66,7 +66,6 @@ class Call(Origin):
             self.future.set(None if value is NIL_ARRAY else value)
 
     def release(self, answer: Any) -> None:
-        """Of `holding.Receiver`."""
         self.finish(answer)
 
     def lapse(self, error: RaftException) -> None:

@@ -45,7 +45,7 @@ logger = logging.getLogger(__name__)
 
 TAKE_MAX = 1024  # commands taken from the parser at a time
 SMALL_OUTPUT_BYTES = 4096
-WEIGHED_ONE_IN: Final = 4  # writes of one key, each of which answers one element at most
+WEIGHED_ONE_IN: Final = 4  # how often the reply size of a single-key write is estimated
 CONTROLS: Final = frozenset({"bypass", "quit", "quit_after_send"})
 
 
@@ -55,25 +55,25 @@ class Connection(Origin):
     def __init__(self, front: Front) -> None:
         super().__init__()
         self.front = front
-        self.rows: Any = front.rows  # where it finds its commands; see `tracking`
+        self.rows: Any = front.rows  # `Rows`, or `Tracked` while the client caches keys
         self.level = front.reader.read_queue.default
-        self.offset = 0  # of the database that it works in; see `worker.data.databases`
-        self.known = front.rows.known  # rows for that
+        self.offset = 0  # selects the database; see `worker.data.databases`
+        self.known = front.rows.known  # cached rows of that database
         self.parser = Parser()
-        self.transport: Transport | None = None  # None when it is lost
+        self.transport: Transport | None = None  # None once the connection is gone
         self.socket: socket.socket | None = None
         self.proto = 2
         self.mute = SPEAK
         self.held: list[list[str]] = []  # taken from the parser, not yet dispatched
-        self.late: deque[tuple[int, Any]] = deque()  # (answers that come first, value)
-        self.late_at = 0  # that number of the first one
+        self.late: deque[tuple[int, Any]] = deque()  # (number of earlier answers, value)
+        self.late_at = 0  # the value of `answered` at which the first late answer is due
         self.answered = 0
-        self.unanswered = 0  # bytes that came since everything was answered
-        self.unconfirmed = 0  # pieces of output on hold
-        self.due_bytes = 0  # that writes in the log are going to answer, by a guess
-        self.unweighed = 0  # writes of one key since one of them was weighed
-        self.blocked = False  # a command runs whose effect later ones must see
-        self.parked: Parked | None = None  # what gives its answer, if that may take for ever
+        self.unanswered = 0  # bytes received since all commands were last answered
+        self.unconfirmed = 0  # pieces of output that wait for a majority's digests
+        self.due_bytes = 0  # estimated reply size of the writes in flight
+        self.unweighed = 0  # single-key writes since the last estimate
+        self.blocked = False  # later commands must wait for the running one
+        self.parked: Parked | None = None  # set if that command may wait indefinitely
         self.transaction: transactions.Transaction | Listening | None = None
         self.has_input = False  # the parser may hold more commands
         self.closing = False
@@ -81,7 +81,7 @@ class Connection(Origin):
         self.is_held = False  # the gate told its next command to wait
         self.has_ended = False  # the client sends no more
         self.caller: Any = Caller()  # its `permissions.Identity`, once it is connected
-        self.seen = self.born = 0.0  # when bytes came last, by the clock of `front`
+        self.seen = self.born = 0.0  # last input and creation, by `front.clock`
         self.id = 0
         self.peer = self.name = self.lib_name = self.lib_ver = self.last_command = ""
 
@@ -210,14 +210,14 @@ class Connection(Origin):
                     return
             elif self.held:
                 if self.waiting or self.writing_paused:
-                    return  # behind answers that are still due, or to be read
+                    return  # until earlier answers have arrived or been read
             elif not self.has_input and self.parser.failure is None:
                 if self.front.is_parting and self.reading and not self.parser.pending:
                     self.close()
-                return  # that was all
+                return
 
     def _pull(self) -> list[list[str]]:
-        """The next commands that the parser has, as many as may be under way."""
+        """Parse the next commands, up to the pipeline limit."""
         room = bounds.pipeline_commands_max - self.waiting - len(self.late)
         if room <= 0:
             self.has_input = True
@@ -228,10 +228,10 @@ class Connection(Origin):
         return commands
 
     def run(self, commands: list[list[str]]) -> int:
-        """Take commands in order, as far as they may be taken now; returns how many were."""
+        """Dispatch commands in order until one has to wait. Returns how many were dispatched."""
         front = self.front
         reader, proposer = front.reader, front.proposer
-        group: ReadGroup | None = None  # that the previous read joined, and the next one may
+        group: ReadGroup | None = None  # shared by consecutive reads
         taken = 0
         for words in commands:
             row = self._find(words[0])
@@ -357,13 +357,13 @@ class Connection(Origin):
             self.reply(error)
 
     def _may_write(self, row: Row, words: list[str]) -> bool:
-        """Whether a write may go into the batch, and with it the reads that wait before it."""
+        """Whether a write, and the reads queued before it, can join the open batch."""
         if self.reads and len(self.reads) > self.front.proposer.rides_left(self):
             return False
         return row.weigh is None or len(words) < row.weigh_least or self._has_room_for(row, words)
 
     def _has_room_for(self, row: Row, words: list[str]) -> bool:
-        """Whether the answer of a write has room beside what is due; then it counts in."""
+        """Reserve room for the estimated reply of a write. Returns False if too much is due."""
         times = 1
         if self.waiting == 0:
             self.due_bytes = 0
@@ -418,12 +418,12 @@ class Connection(Origin):
                 transport.pause_reading()
 
     def enter(self, offset: int) -> None:
-        """From the next command on work in the database of this offset."""
+        """Select the database at `offset`."""
         self.offset = offset
         self.known = self.rows.known_at(offset)
 
     def deselect(self) -> None:
-        """A SELECT was refused: who is in database 0 would go on there by mistake."""
+        """After a refused SELECT, keep the client from using database 0 by mistake."""
         if not self.offset:
             self.enter(NOWHERE)
 
@@ -441,19 +441,19 @@ class Connection(Origin):
             self.emit_late()
 
     def hear(self, message: Message) -> None:
-        """Of Listener: write a message at the end of this turn."""
+        """Send a message at the end of this turn."""
         self.push(message.encoded[self.proto] or message.encode(self.proto))
 
     def push(self, messages: bytearray) -> None:
-        """The same for messages in this client's protocol."""
+        """Like `hear`, for messages that are already encoded."""
         out = self.out
         out += messages
         if not self.dirty or len(out) > SUBSCRIBER_BYTES_MAX:
             self._schedule_push(len(out))
 
     def _schedule_push(self, unread: int) -> None:
-        """The first message of a turn, or too many: give up a client that does not read."""
-        if self.transport is None:  # it was cut off, and is told of no more after this turn
+        """Schedule the write, or disconnect a subscriber that has too much unread output."""
+        if self.transport is None:  # aborted, but `connection_lost` has not run yet
             self.out = bytearray()
             return
         if self.writing_paused:
@@ -462,10 +462,10 @@ class Connection(Origin):
             self.cut()
         elif not self.dirty:
             self.wake(self.front.proposer.dirty)
-            self.front.flush_soon()  # it may come of a read
+            self.front.flush_soon()  # a read can cause messages, too
 
     def proceed(self) -> None:
-        """Of Origin: write out what was answered; go on with what was held."""
+        """Send the answers, and resume held commands."""
         if self.transport is None:
             return
         if self.reads and not self.writing_paused:
@@ -476,7 +476,7 @@ class Connection(Origin):
             self.flush()
 
     def flush(self) -> None:
-        """Write what was answered; close when that was asked for, or when too much is unread."""
+        """Send the output, then close the connection or update back-pressure."""
         transport = self.transport
         if transport is None:
             return
@@ -498,7 +498,7 @@ class Connection(Origin):
         return not (self.waiting or self.unconfirmed or (self.reading and self.writing_paused))
 
     def _send(self, transport: Transport) -> bool:
-        """Write `out`, or put it on hold; whether that was the last of the connection."""
+        """Write `out`, or hold it back. Returns True if this ended the connection."""
         out = self.out
         is_small = len(out) < SMALL_OUTPUT_BYTES
         if is_small and self.writing_paused and not (self.closing or self.has_ended):
@@ -524,16 +524,13 @@ class Connection(Origin):
         return False
 
     def cut(self) -> None:
-        """Give up a client whose unread answers pass all bounds."""
+        """Disconnect a client that has too much unread output."""
         if self.transport is not None:
             logger.warning("client %s closed: too many unread answers", self.peer)
         self.abort()
 
     def reply(self, value: Any, source: Any = None) -> None:
-        """Answer the newest command at once: now, or behind the answers that must come first.
-
-        Only refusals are late; what a handler made comes with its row, the `source`.
-        """
+        """Answer the newest command, after any earlier answers. `source` is its handler's row."""
         if self.waiting:
             self.late.append((self.answered + self.waiting, value))
             self.late_at = self.late[0][0]
@@ -573,14 +570,14 @@ class Connection(Origin):
         return True
 
     def release(self, answer: bytearray) -> None:
-        """Of `holding.Receiver`: write what was on hold."""
+        """Send output that a majority's digests have confirmed."""
         self.unconfirmed -= 1
         if self.transport is not None:
             self.transport.write(answer)
             self.flush()
 
     def lapse(self, error: RaftException) -> None:
-        """Of `holding.Receiver`: close at once; a client must take that for UNCERTAIN."""
+        """Drop unconfirmed output. To the client, the lost connection means UNCERTAIN."""
         self.abort()
 
     def abort(self) -> None:
@@ -589,7 +586,7 @@ class Connection(Origin):
         self.closing = True
         if self.transport is not None:
             self.transport.abort()
-            self.transport = None  # what else is answered goes nowhere
+            self.transport = None
 
     def close(self) -> None:
         """Take no more commands; the answers that are still due are written first."""
@@ -602,17 +599,17 @@ class Connection(Origin):
                 self.transport.pause_reading()
 
     def crowded(self) -> bool:
-        """Write what is there; True when the client must read before more is produced."""
+        """Flush, and return whether the client must read before more is produced."""
         self.flush()
         return self.writing_paused
 
     def block(self) -> None:
-        """Take no further command until `unblock`: a command with an answer to come runs."""
+        """Hold back further commands until `unblock` answers the current one."""
         self.blocked = True
         self.expect(1)
 
     def unblock(self, value: Any, source: Any) -> None:
-        """The answer of the command that blocked is there; go on."""
+        """Answer the blocking command and resume."""
         self.blocked = False
         self.parked = None
         self.take(value, source)
@@ -620,24 +617,22 @@ class Connection(Origin):
 
 
 class Fanout(Origin):
-    """Tells messages to all who listen to a channel: at the end of a turn all that it brought.
+    """A `Courier` that collects a channel's messages during a turn and delivers them in one piece.
 
-    Each message in each output by itself costs more than all else about a PUBLISH. Only clients of
-    RESP2 are told so: while they listen they get no answers, which would come in between.
+    Appending each message to each subscriber is the main cost of PUBLISH. Only RESP2 subscribers
+    are served this way, because in RESP3 replies could fall between the messages.
     """
 
     def __init__(self, front: Front, applier: Applier) -> None:
         super().__init__()
         self.front = front
         self.applier = applier
-        self.listeners: dict[Connection, None] | None = None  # who are to hear `out`
+        self.listeners: dict[Connection, None] | None = None  # the recipients of `out`
 
     def is_own(self) -> bool:
-        """Of Courier."""
         return self.applier.ops is not None
 
     def tell(self, listeners: dict[Connection, None], message: Message) -> None:
-        """Of Courier."""
         if listeners is not self.listeners:
             self.flush()
             for listener in listeners:
@@ -653,7 +648,6 @@ class Fanout(Origin):
             self.flush()
 
     def flush(self) -> None:
-        """Of Courier: let them hear what they were told so far."""
         listeners, self.listeners = self.listeners, None
         if listeners is not None:
             told, self.out = self.out, bytearray()

@@ -1,10 +1,9 @@
-"""Commands that concern one connection alone: never in the log, answered in every state.
+"""Commands that concern only their own connection.
 
-Each takes the connection and the words and returns a reply value. All but PING and ECHO change
-what later answers look like or what later commands may do, so the connection runs them only when
-everything before them on their connection is answered.
+Each takes the connection and the words, and returns a reply value. Most affect later commands, so
+they run only after all earlier commands of the connection are answered.
 
-Shapes and texts are those of Redis 7.2 (https://redis.io/commands/?group=connection).
+Replies match Redis 7.2 (https://redis.io/commands/?group=connection).
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ SPEAK, SKIP, MUTE = range(3)  # CLIENT REPLY ON, SKIP, OFF
 
 OK: Final = Status("OK")
 COMMANDS: Final = Commands("connection")
-for _name in ("ping", "echo", "readonly", "readwrite"):  # they need neither a node nor an order
+for _name in ("ping", "echo", "readonly", "readwrite"):  # these can run out of order
     COMMANDS[_name] = base_worker.COMMANDS[_name]._replace(at_once=True)
 
 COMMANDS.update(subscribing.COMMANDS)
@@ -56,10 +55,13 @@ Words = list[str]
 
 
 @COMMANDS.connection(
-    "HELLO [protover] [AUTH username password] [SETNAME name]", "6.0.0", "Greets.", before_auth=True
+    "HELLO [protover] [AUTH username password] [SETNAME name]",
+    "6.0.0",
+    "Handshake.",
+    before_auth=True,
 )
 def hello(connection: Connection, words: Words) -> Any:
-    """All of it, or nothing where a part is refused."""
+    """If any option is refused, none takes effect."""
     permissions = connection.front.permissions
     return permissions.identify(connection, words, lambda: _greet(connection, words))
 
@@ -100,12 +102,12 @@ def auth(connection: Connection, words: Words) -> Any:
 
 
 def acl(connection: Connection, words: Words) -> Any:
-    """ACL is a command of the node. Only it does not know who asks."""
+    """Answer ACL WHOAMI, which needs the connection. Pass other subcommands to the node."""
     if len(words) == 2 and words[1].lower() == "whoami":
         return connection.caller.user.name
     front = connection.front
     row = front.rows.find_at(0, "acl")
-    if row is not None:  # this very command, as the node has it
+    if row is not None:
         connection.run_alone(row, words)
     return NO_REPLY
 
@@ -120,9 +122,7 @@ def quit_(connection: Connection, words: Words) -> Any:
     return {"quit_after_send": OK}
 
 
-@COMMANDS.connection(
-    "RESET", "6.2.0", "Makes the connection as new.", before_auth=True, in_multi=True
-)
+@COMMANDS.connection("RESET", "6.2.0", "Resets the connection.", before_auth=True, in_multi=True)
 def reset(connection: Connection, words: Words) -> Any:
     subscribing.end(connection)
     connection.proto = 2
@@ -141,7 +141,7 @@ def select(connection: Connection, words: Words) -> Any:
     front = connection.front
     try:
         if words[1] != "0" and (refusal := front.gate.unavailable()) is not None:
-            raise refusal  # what there is to choose from is not known yet
+            raise refusal  # the number of databases is not known yet
         connection.enter(front.rows.select(words[1]))
     except RaftException:
         connection.deselect()
@@ -170,12 +170,12 @@ def multi(connection: Connection, words: Words) -> Any:
     group="transactions",
 )
 def exec_(connection: Connection, words: Words) -> Any:
-    """Only where nothing waits for it; see `transactions`."""
+    """Reached only outside a transaction; see `Transaction.accept`."""
     raise CommandError("EXEC without MULTI")
 
 
 @COMMANDS.connection(
-    "DISCARD", "2.0.0", "Forgets a transaction.", group="transactions", in_multi=True
+    "DISCARD", "2.0.0", "Discards a transaction.", group="transactions", in_multi=True
 )
 def discard(connection: Connection, words: Words) -> Any:
     if connection.transaction is None:
@@ -196,7 +196,7 @@ def watch(connection: Connection, words: Words) -> Any:
     if connection.transaction is not None:
         raise CommandError("WATCH inside MULTI is not allowed")
     connection.front.watching.watch(connection, words[1:])
-    return NO_REPLY  # the log gives it
+    return NO_REPLY  # answered when its entry is applied
 
 
 @COMMANDS.connection(
@@ -210,7 +210,7 @@ def unwatch(connection: Connection, words: Words) -> Any:
 # CLIENT and its subcommands
 
 
-@COMMANDS.connection("CLIENT subcommand [argument ...]", "2.4.0", "Looks after connections.")
+@COMMANDS.connection("CLIENT subcommand [argument ...]", "2.4.0", "Manages connections.")
 def client(connection: Connection, words: Words) -> Any:
     name = words[1].lower()
     row = CLIENT_COMMANDS.get(name)
@@ -253,7 +253,7 @@ def client_id(connection: Connection, words: Words) -> Any:
 
 
 def local_address(connection: Connection) -> str:
-    """Where a client has reached this node."""
+    """The address that the client connected to."""
     transport = connection.transport
     return "" if transport is None else address_of(transport.get_extra_info("sockname"))
 
@@ -306,7 +306,7 @@ def client_list(connection: Connection, words: Words) -> Any:
 
 
 def client_type(word: str) -> str:
-    """A type of clients; raises CommandError for what is none."""
+    """Parse a client type. Raises CommandError if it is unknown."""
     kind = word.lower()
     if kind not in ("normal", "master", "replica", "slave", "pubsub"):
         raise CommandError(f"Unknown client type '{word[:128]}'")
@@ -319,7 +319,7 @@ def type_of(connection: Connection) -> str:
 
 
 def client_kill(connection: Connection, words: Words) -> Any:
-    """CLIENT KILL addr:port, or filters, which answer how many."""
+    """CLIENT KILL addr:port, or CLIENT KILL with filters, which returns a count."""
     clients = list(connection.front.clients.values())
     if len(words) == 3:
         found = [one for one in clients if one.peer == words[2]]
@@ -362,7 +362,7 @@ def client_kill(connection: Connection, words: Words) -> Any:
 
 
 def kill(connection: Connection, victims: list[Connection]) -> None:
-    """Close connections: the own one behind its answer, others at once."""
+    """Close connections at once. The caller's own connection gets its answer first."""
     for victim in victims:
         if victim is connection:
             connection.close()
@@ -412,7 +412,7 @@ def client_unpause(connection: Connection, words: Words) -> Any:
 
 
 def client_unblock(connection: Connection, words: Words) -> Any:
-    """CLIENT UNBLOCK id [TIMEOUT|ERROR]: let a client go on that waits for something."""
+    """CLIENT UNBLOCK id [TIMEOUT|ERROR]: end another client's blocking command."""
     other = connection.front.clients.get(integer(words[2]))
     reason = words[3].upper() if len(words) == 4 else "TIMEOUT"
     if reason not in ("TIMEOUT", "ERROR"):
@@ -490,9 +490,9 @@ CLIENT_HELP: Final = (
     "UNBLOCK <id> [TIMEOUT | ERROR]",
     "    End the wait of a blocked client.",
     "TRACKING <ON | OFF> [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]",
-    "    Be told when keys change that this connection has read.",
+    "    Get invalidation messages for the keys that this connection reads.",
     "CACHING <YES | NO>, TRACKINGINFO, GETREDIR",
-    "    Choose whether the next command counts for that, and show how it is done.",
+    "    Choose whether the next command is tracked, or show the tracking state.",
     "REPLY <ON | OFF | SKIP>",
     "    Choose whether commands of this connection are answered.",
     "HELP",

@@ -33,14 +33,13 @@ class Stats:
         self.reset()
 
     def reset(self) -> None:
-        """Count from zero again."""
         self.commands = self.connections = self.rejected = 0
         self.bytes_in = self.bytes_out = 0
         self.per_second = 0
         self._seen = (0.0, 0)
 
     def second_passed(self, now: float) -> None:
-        """Take the rate since the last call; called about every second."""
+        """Update the command rate."""
         then, commands = self._seen
         if now > then > 0:
             self.per_second = round((self.commands - commands) / (now - then))
@@ -74,7 +73,7 @@ class Front:
         self.limit_clients(CLIENTS_MAX)
 
     def limit_clients(self, count: int) -> None:
-        """Accept so many clients, as far as the limit of open files allows."""
+        """Accept up to `count` clients, or fewer if the limit of open files is low."""
         files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
         self.clients_max = min(count, max(1, files_max - FILES_KEPT))
 
@@ -109,7 +108,7 @@ class Front:
         return refusal
 
     def forget(self, connection: Connection) -> None:
-        """A client is gone."""
+        """Remove a disconnected client."""
         subscribing.end(connection)
         self.clients.pop(connection.id, None)
         self.monitors.pop(connection, None)
@@ -137,7 +136,7 @@ class Front:
         return not (self.calls.count or self.calls.held or any(busy))
 
     def close_clients(self) -> None:
-        """Say goodbye; what was answered is written out before."""
+        """Flush and close all connections."""
         for client in list(self.clients.values()):
             client.close()
             client.flush()

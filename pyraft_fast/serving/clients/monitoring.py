@@ -1,7 +1,4 @@
-"""SLOWLOG, LATENCY and MONITOR: what commands cost here, and what clients send now.
-
-Answers have the shapes of Redis 7.2 (https://redis.io/commands/?group=server).
-"""
+"""SLOWLOG, LATENCY and MONITOR. Replies match Redis 7.2."""
 
 from __future__ import annotations
 
@@ -35,9 +32,9 @@ SLOWLOG <subcommand> [<arg> ...]. Subcommands are:
 GET [<count>]
     Return the newest entries (default: 10, -1 for all): id, time, microseconds, words, client.
 LEN
-    Return how many there are.
+    Return the number of entries.
 RESET
-    Forget them.
+    Clear the entries.
 HELP
     Print this help."""
 LATENCY_HELP: Final = """\
@@ -47,11 +44,11 @@ LATEST
 HISTORY <event>
     Return the worst of each second; the event is `command`.
 RESET [<event> ...]
-    Forget them.
+    Clear the entries.
 HISTOGRAM [<command> ...]
     Return how long handlers run, as cumulative counts by microseconds.
 DOCTOR
-    Say it in words.
+    Return a readable report.
 HELP
     Print this help."""
 
@@ -113,13 +110,13 @@ def _histograms(connection: Connection, names: list[str]) -> Map:
         classes = Map()
         for end_ns, total in times.ends():
             end_us = -(-end_ns // NS_PER_US)
-            classes[1 << (end_us - 1).bit_length()] = total  # the last of a class counts them all
+            classes[1 << (end_us - 1).bit_length()] = total  # cumulative, so the last one wins
         found[name] = Map({"calls": times.count, "histogram_usec": classes})
     return found
 
 
 def _diagnosis(connection: Connection) -> str:
-    """What an operator would look at first: slow commands, the disk, and the way to a majority."""
+    """Summarize slow commands and commit latency for LATENCY DOCTOR."""
     front = connection.front
     log, commits = front.slow_log, front.proposer.commits
     lines = []
@@ -149,7 +146,7 @@ def _ms(nanoseconds: int) -> str:
 
 
 def _line(text: str) -> Message:
-    """What monitors hear: a simple string, whatever their protocol."""
+    """Encode a line for monitors. It is a simple string in both protocols."""
     message, line = Message(), bytearray(f"+{text}\r\n".encode())
     message.encoded = [None, None, line, line]
     return message
@@ -165,7 +162,7 @@ def monitor(connection: Connection, words: Words) -> Any:
 
 
 def show(connection: Connection, words: list[str]) -> None:
-    """Show monitors what a client has sent; one that does not read is cut off."""
+    """Send a client's command to all monitors."""
     now = time.time()
     where = f"{database_at(connection.offset)} {connection.peer}"
     shown = shortened(words, SHOWN_WORDS_MAX, SHOWN_LENGTH_MAX)

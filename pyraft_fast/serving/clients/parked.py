@@ -1,4 +1,4 @@
-"""An answer that may never come, so that whoever waits for it may leave."""
+"""The future of a command that may wait indefinitely."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from pyraft_fast.future import Future
 
 
 class Parked(Future):
-    """The future of a caller that is parked at this node; `otherwise`: what it gets without."""
+    """A future whose caller can stop waiting. `otherwise` is its answer on a timeout."""
 
     __slots__ = ("otherwise",)
 
     otherwise: Any
 
     def leave(self, answer: Any) -> None:
-        """Wait no more, and take this answer."""
+        """Stop waiting, and complete with `answer`."""
         raise NotImplementedError

@@ -1,4 +1,4 @@
-"""The ports at which clients come in: plain, with TLS, or one of each."""
+"""The client ports: plain, TLS, or one of each."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ logger = logging.getLogger(__name__)
 
 HANDSHAKES_MAX: Final = 1024  # under way
 HANDSHAKE_SECONDS_MAX: Final = 10.0
-SAY_SECONDS: Final = 10.0  # between two lines about handshakes that failed
+SAY_SECONDS: Final = 10.0  # between warnings about failed handshakes
 
 
 class Ports:
-    """Lets clients in from construction on. Loop thread only.
+    """Starts accepting clients at once. Loop thread only.
 
-    `listener` is that of the node's address; `secured` the other one for TLS, if there is one.
-    Raises ConfigError for certificates that cannot be used.
+    `listener` is bound to the node's address, and `secured` to a separate TLS port, if any. Raises
+    ConfigError if the certificates cannot be used.
     """
 
     def __init__(
@@ -70,14 +70,14 @@ class Ports:
         return SecuredStream(self._plain, context, self._room, self._lobby, self._not_secured)
 
     def _not_secured(self, error: Exception | None) -> None:
-        """A handshake failed; whoever looks for the reason finds one, and not all of them."""
+        """Log a failed handshake, at a limited rate."""
         now = self._loop.time()
         if error is not None and now >= self._silent_until:
             self._silent_until = now + SAY_SECONDS
-            logger.warning("a client did not get through TLS: %s", reason_of(error))
+            logger.warning("TLS handshake with a client failed: %s", reason_of(error))
 
     def second_passed(self) -> None:
-        """Look whether there are other certificates."""
+        """Reload the certificates if their files have changed."""
         if self._context is not None:
             self._context.get()
 
@@ -87,7 +87,7 @@ class Ports:
         return [] if kept is None else [{**kept.facts(), "expires": kept.get().expires}]
 
     def stop_accepting(self) -> None:
-        """Let nobody in any more; who is in stays."""
+        """Close the listeners. Existing connections stay open."""
         for port in self._ports:
             port.stop_accepting()
 

@@ -11,7 +11,7 @@ from pyraft_fast.serving.clients.connection import Connection
 
 
 class SecuredStream(Tunnel):
-    """What a `Connection` reads from and writes to. It is made when the handshake is done."""
+    """The transport of a TLS client. It creates the `Connection` after the handshake."""
 
     _above: Connection
 
@@ -31,7 +31,7 @@ class SecuredStream(Tunnel):
         super()._begin()
 
     def _deliver(self) -> None:
-        """All that came goes into the parser before the first command is taken, as without TLS."""
+        """Decrypt all received records before dispatching, so that a pipeline stays one batch."""
         connection = self._above
         parser = connection.parser
         size, count, is_full = 0, 1, True

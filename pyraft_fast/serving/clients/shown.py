@@ -1,4 +1,4 @@
-"""Commands as people are shown them: without passwords, and no longer than they read."""
+"""Formats commands for SLOWLOG and MONITOR: passwords are redacted and long words cut."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pyraft_fast.settings import SETTINGS
 
 REDACTED: Final = "(redacted)"
 SECRETS: Final = {one.config for one in SETTINGS.values() if one.secret}
-_SECRET: Final = re.compile("pass|auth|secret")  # in names that CONFIG SET does not even know
+_SECRET: Final = re.compile("pass|auth|secret")  # catches misspelled settings, too
 _PLAIN: Final = re.compile(r"[ !#-\[\]-~]*")  # no quote, no backslash, no control character
 _NAMED: Final = {7: "\\a", 8: "\\b", 9: "\\t", 10: "\\n", 13: "\\r", 34: '\\"', 92: "\\\\"}
 _FORMS: Final = [
@@ -18,14 +18,14 @@ _FORMS: Final = [
 
 
 def without_secrets(words: list[Any]) -> list[str]:
-    """The words of a command as texts, with others in the place of passwords."""
+    """Convert the words to strings, and redact passwords."""
     texts = [str(word) for word in words]
     name = texts[0].lower() if texts else ""
     if name == "auth":
         return [texts[0], *[REDACTED] * (len(texts) - 1)]
     if name == "hello":
         return [texts[0], *texts[1:2], *[REDACTED] * (len(texts) - 2)]
-    if name == "acl":  # rules hold passwords, and may be those of another version
+    if name == "acl":  # any rule may contain a password
         return [*texts[:3], *[REDACTED] * (len(texts) - 3)]
     if name == "config":
         for at in range(2, len(texts) - 1, 2):
@@ -36,7 +36,7 @@ def without_secrets(words: list[Any]) -> list[str]:
 
 
 def shortened(words: list[Any], words_max: int, length_max: int) -> list[str]:
-    """The same with so many words at most, each of that length at most, as Redis shortens them."""
+    """Redact a command, and limit the number and length of its words as Redis does."""
     left = len(words) - words_max
     if left > 0:
         kept = without_secrets(words[: words_max - 1])
@@ -52,7 +52,7 @@ def shortened(words: list[Any], words_max: int, length_max: int) -> list[str]:
 
 
 def quoted(text: str) -> str:
-    """A text on one line, as Redis quotes it."""
+    """Quote and escape a string as Redis does."""
     if _PLAIN.fullmatch(text):
         return f'"{text}"'
     return '"' + "".join(_FORMS[byte] for byte in text.encode("utf-8", "surrogateescape")) + '"'

@@ -1,4 +1,4 @@
-"""What took too long: the commands in SLOWLOG, and the worst of each second for LATENCY."""
+"""Records slow commands for SLOWLOG, and the slowest of each second for LATENCY."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from pyraft_fast.settings import Settings
 NO_PEER: Final = "0.0.0.0:0"  # Jedis parses the address of every entry
 WORDS_MAX: Final = 32
 LENGTH_MAX: Final = 128  # of a word
-SECONDS_KEPT: Final = 160  # that had something to tell
+SECONDS_KEPT: Final = 160  # samples in LATENCY HISTORY
 NS_PER_US: Final = 1000
 NS_PER_MS: Final = 1_000_000
 
 
 class Slow(NamedTuple):
-    """A command that took long; without a client where another node's client waited for it."""
+    """A SLOWLOG entry. It names no client if the command was sent to another node."""
 
     number: int
     seconds: int  # when it ended, epoch
@@ -30,7 +30,7 @@ class Slow(NamedTuple):
 
 
 class SlowLog:
-    """Of one node. Loop thread only."""
+    """The slow commands of one node. Loop thread only."""
 
     def __init__(self, stopwatch: Stopwatch) -> None:
         self._stopwatch = stopwatch
@@ -41,14 +41,14 @@ class SlowLog:
         self.worst_ms = 0  # since the last reset
 
     def choose(self, settings: Settings) -> None:
-        """From now on keep what these settings ask for."""
+        """Apply the configured thresholds and length."""
         self._log_ns = NEVER_NS if settings.slow_us < 0 else settings.slow_us * NS_PER_US
         self._event_ns = settings.latency_ms * NS_PER_MS or NEVER_NS
         self.commands = deque(self.commands, settings.slow_log_max)
         self._stopwatch.report(min(self._log_ns, self._event_ns), self._note)
 
     def forget_events(self) -> int:
-        """Begin anew; returns of how many events there was something."""
+        """Clear the latency history. Returns the number of event types that had samples."""
         found = int(bool(self.seconds))
         self.seconds.clear()
         self.worst_ms = 0

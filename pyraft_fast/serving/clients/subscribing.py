@@ -1,11 +1,9 @@
-"""SUBSCRIBE and its relatives: connections that hear messages, on the node that they are on.
+"""SUBSCRIBE and related commands. Each node serves its own subscribers.
 
-A subscription begins like a read: when this node has all that was acknowledged before. So nobody
-hears what is replayed at a start, or what a slow node is yet to apply. Messages are written behind
-whole replies only.
+Like a read, a subscription starts once this node has applied every acknowledged write. Subscribers
+therefore never get old messages from a replay. Messages are written only between whole replies.
 
-In RESP2 nobody could tell messages from answers, so who listens there may only send what concerns
-subscriptions. `LISTENING` takes the commands of such a connection, in the place of a transaction.
+RESP2 cannot tell messages from replies, so `LISTENING` restricts what such a subscriber may send.
 """
 
 from __future__ import annotations
@@ -39,19 +37,18 @@ Words = list[str]
 
 
 class Backlog:
-    """Messages that go out behind the confirmation of their subscription."""
+    """Collects the messages to send right after a subscription is confirmed."""
 
     def __init__(self, out: bytearray, proto: int) -> None:
         self._out = out
         self._proto = proto
 
     def hear(self, message: Message) -> None:
-        """Of Listener."""
         self._out += message.encode(self._proto)
 
 
 class Subscriber:
-    """A connection that listens, and to what, by kind."""
+    """A connection's subscriptions, by kind."""
 
     __slots__ = ("connection", "names")
 
@@ -60,25 +57,25 @@ class Subscriber:
         self.names: dict[str, dict[str, None]] = {kind: {} for kind in KINDS}
 
     def count(self, kind: str) -> int:
-        """How many subscriptions there are, as Redis counts: sharded ones for themselves."""
+        """Count subscriptions. As in Redis, sharded channels are counted separately."""
         if kind == SHARDED:
             return len(self.names[SHARDED])
         return len(self.names[NAMED]) + len(self.names[PATTERN])
 
 
 def channels_of(connection: Connection) -> Channels:
-    """Those of its node."""
+    """The channels of the connection's node."""
     return connection.front.host.store.channels
 
 
 def find(connection: Connection) -> Subscriber | None:
-    """What a connection listens to; None for nothing."""
+    """A connection's subscriptions, or None if it has none."""
     found: Subscriber | None = channels_of(connection).clients.get(connection)
     return found
 
 
 def describe(subscriber: Subscriber | None) -> str:
-    """How many subscriptions there are, as CLIENT LIST shows them."""
+    """Format the subscription counts for CLIENT LIST."""
     names = {kind: {} for kind in KINDS} if subscriber is None else subscriber.names
     return f"sub={len(names[NAMED])} psub={len(names[PATTERN])} ssub={len(names[SHARDED])}"
 
@@ -97,10 +94,10 @@ def subscribe(connection: Connection, words: Words) -> Any:
 
 
 def _begin(connection: Connection, words: Words, caught_up: Any) -> None:
-    """Subscribe and say so at once, so that no message comes in front of that.
+    """Subscribe and confirm in one step, so that no message precedes the confirmation.
 
-    Programs may publish right behind their SUBSCRIBE, on another connection. Such messages come
-    then, as they do on Redis.
+    A program may publish on another connection right after it sends SUBSCRIBE. As in Redis, it
+    receives that message.
     """
     channels = channels_of(connection)
     held = channels.held.pop(connection, [])
@@ -114,12 +111,12 @@ def _begin(connection: Connection, words: Words, caught_up: Any) -> None:
         channels.is_current = True
     elif not (isinstance(caught_up, ClusterDown) and channels.is_current):
         error = caught_up
-    # Without a leader there are no messages: who can hear the next ones may wait for them.
+    # Without a leader nothing is published, so a node that was current can still subscribe.
     if error is not None:
         connection.unblock(error, None)
         return
     out = bytearray()
-    new = Channels()  # those that begin now
+    new = Channels()  # only the new subscriptions
     for each in (words, *_pipelined_subscriptions(connection)):
         _join(connection, each, out, new)
     for channel, text, is_sharded in held:
@@ -129,9 +126,9 @@ def _begin(connection: Connection, words: Words, caught_up: Any) -> None:
 
 
 def _pipelined_subscriptions(connection: Connection) -> list[Words]:
-    """More subscriptions that were here when the read began, so that it is good for them, too.
+    """Take the subscriptions that arrived with this one, so that they share its read round.
 
-    Client libraries send one for each channel, and may have thousands.
+    Client libraries send one command per channel, and may have thousands.
     """
     front, caller = connection.front, connection.caller
 
@@ -162,9 +159,9 @@ def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -
         encode_into(out, Push([verb, name, subscriber.count(kind)]), connection.proto)
 
 
-@COMMANDS.connection("UNSUBSCRIBE [channel ...]", "2.0.0", "Listens to channels no more.")
-@COMMANDS.connection("PUNSUBSCRIBE [pattern ...]", "2.0.0", "Gives up patterns, or all.")
-@COMMANDS.connection("SUNSUBSCRIBE [shardchannel] ...", "7.0.0", "Gives up sharded channels.")
+@COMMANDS.connection("UNSUBSCRIBE [channel ...]", "2.0.0", "Unsubscribes from channels.")
+@COMMANDS.connection("PUNSUBSCRIBE [pattern ...]", "2.0.0", "Unsubscribes from patterns.")
+@COMMANDS.connection("SUNSUBSCRIBE [shardchannel] ...", "7.0.0", "Leaves sharded channels.")
 def unsubscribe(connection: Connection, words: Words) -> Any:
     verb = words[0].lower()
     kind = verb.removesuffix("unsubscribe")
@@ -193,7 +190,7 @@ def _leave(subscriber: Subscriber, kind: str, names: list[str]) -> dict[str, Non
 
 
 def end(connection: Connection) -> None:
-    """Tell a connection of nothing more: neither of channels nor of the keys that it has read."""
+    """End a connection's subscriptions and key tracking."""
     connection.front.host.store.changes.tracking.end(connection)
     channels_of(connection).held.pop(connection, None)
     subscriber = find(connection)
@@ -204,21 +201,18 @@ def end(connection: Connection) -> None:
 
 
 def close_all(host: Host, reason: str) -> None:
-    """Messages pass this node by: who listens must learn that, and may go to another node.
-
-    Who keeps what it has read forgets it, and may stay.
-    """
+    """This node misses messages: disconnect its subscribers and invalidate client caches."""
     host.store.changes.tracking.forget()
     host.store.channels.courier.flush()
     clients: list[Connection] = list(host.store.channels.clients)
     if clients:
-        host.log_warn(f"closes {len(clients)} clients that subscribe: {reason}")
+        host.log_warn(f"disconnecting {len(clients)} subscribers: {reason}")
     for connection in clients:
         connection.flush()
         connection.abort()
 
 
-# What a connection that listens may send in RESP2
+# Restrictions on RESP2 subscribers
 
 
 class Listening:
@@ -241,7 +235,7 @@ LISTENING: Final = Listening()
 
 
 def limit(connection: Connection) -> None:
-    """Its subscriptions or its protocol may have changed: let it send what fits to them."""
+    """Restrict or release a connection after its subscriptions or protocol have changed."""
     if connection.proto == 2 and find(connection) is not None:
         connection.transaction = LISTENING
     elif connection.transaction is LISTENING:
@@ -249,7 +243,7 @@ def limit(connection: Connection) -> None:
 
 
 def _out_of_place(name: str, words: Words) -> RaftException:
-    """The error of Redis, which names a command with its subcommand if it has some."""
+    """Redis' error for a command that a subscriber may not send."""
     ours = OURS.get(name)
     if ours is not None and ours.syntax.startswith(("subcommand", "[subcommand", "<")):
         name = "|".join(words[:2]).lower()[:128]

@@ -1,10 +1,8 @@
-"""What clients of Sentinel subscribe to: that the leader changed, and which nodes came or went.
+"""Publishes Sentinel's events about the leader and the members to this node's subscribers.
 
-Each node says it to its own listeners, as it learns it. These messages are in no log.
-
-A new leader is told of after a second. Until then clients that have lost the old one are looking
-for it, and one of them, ioredis, gives up for good when it hears the message meanwhile. Others can
-wait: every node takes their commands.
+A new leader is announced after one second. Until then, clients that lost the old leader are still
+searching, and ioredis gives up for good if the message arrives meanwhile. The delay does no harm,
+because every node accepts commands.
 """
 
 from __future__ import annotations
@@ -18,7 +16,7 @@ from pyraft_fast.worker.admin.cluster import node_id
 from pyraft_fast.worker.admin.info import is_down, split_addr
 from pyraft_fast.worker.notifications.channels import Channels
 
-SWITCH: Final = "+switch-master"  # the one that all clients know
+SWITCH: Final = "+switch-master"
 
 
 def _place(addr: str) -> str:
@@ -27,20 +25,20 @@ def _place(addr: str) -> str:
 
 
 class SentinelEvents:
-    """What one node has told its listeners so far."""
+    """Remembers what has been announced, and publishes the changes. They bypass the log."""
 
     def __init__(self, channels: Channels, nid: str, name: str) -> None:
         self._channels = channels
         self._nid = nid
         self._name = name
-        self._leader = ""  # the address of the last one that was known
-        self._told = ""  # and of the one that listeners know
-        self._is_new = False  # since the last second
-        self._members: dict[str, Member] | None = None  # None: not yet looked at
+        self._leader = ""  # address of the last known leader
+        self._told = ""  # address of the last announced leader
+        self._is_new = False  # the leader changed within the last second
+        self._members: dict[str, Member] | None = None  # None before the first update
         self._down: set[str] = set()
 
     def role_changed(self, role: RoleFact) -> None:
-        """There may be a new leader. It is one when it is for clients, too: see `roles.shown`."""
+        """Record the leader. This node counts only once clients see it lead (`roles.shown`)."""
         is_known = role.leader_nid and role.leader_addr
         if is_known and (role.leader_nid != self._nid or role.role == "leader"):
             self._is_new |= role.leader_addr != self._leader
@@ -48,7 +46,7 @@ class SentinelEvents:
             self._told = self._told or self._leader
 
     def update_members(self, members: Sequence[Member]) -> None:
-        """Tell of members that are new."""
+        """Announce new members."""
         known, self._members = self._members, {member.nid: member for member in members}
         for member in members:
             if known is not None and member.nid not in known and member.nid != self._nid:
@@ -57,7 +55,7 @@ class SentinelEvents:
                 self._say("+sentinel", f"{place} @ {self._name} {_place(self._leader)}")
 
     def update_status(self, peers: Sequence[dict[str, Any]]) -> None:
-        """Tell who leads, who is silent, and who is back; about every second."""
+        """Announce a new leader, and nodes that went down or came back. Called every second."""
         if not self._is_new and self._told != self._leader:
             self._say(SWITCH, f"{self._name} {_place(self._told)} {_place(self._leader)}")
             self._told = self._leader

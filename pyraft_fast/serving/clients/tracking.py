@@ -1,11 +1,11 @@
-"""CLIENT TRACKING: clients that keep what they have read are told by their node when it changes.
+"""CLIENT TRACKING: sends invalidation messages to clients that cache what they read.
 
-A read notes its keys when it runs, in the thread that applies the log. So no change passes between
-the two: what a later entry touches is told behind the answer that it makes old. Where this node may
-have missed entries, or cannot get any, its clients are told to forget everything.
+A read records its keys as it runs, in the thread that applies the log. So no change is missed, and
+an invalidation always follows the reply that it makes stale. If this node may have missed entries,
+or cannot get any, it invalidates everything.
 
-Each key is told once, as in Redis; who reads it again is told again. Clients with BCAST hear of all
-keys with their prefixes.
+As in Redis, a key is invalidated once until it is read again. Clients in BCAST mode get
+invalidations for all keys with their prefixes.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from pyraft_fast.serving.replica.apply import Applier
     from pyraft_fast.serving.replica.rows import Rows
 
-CHANNEL: Final = "__redis__:invalidate"  # for who is told in RESP2
-NOTED_BYTES: Final = 128  # that a client's note of a key costs beside its characters
+CHANNEL: Final = "__redis__:invalidate"  # for RESP2 clients
+NOTED_BYTES: Final = 128  # overhead per tracked key and client
 BCAST, OPTIN, OPTOUT, NOLOOP = OPTIONS = "bcast", "optin", "optout", "noloop"
 
 Words = list[str]
@@ -47,31 +47,27 @@ class DeferredMessage(Origin):
 
 
 class Tracked:
-    """A client that tracks, and how. It stands in the place of its connection's rows."""
+    """A client's tracking state. It wraps the connection's `Rows` to see every read."""
 
     def __init__(self, tracking: Tracking, connection: Connection) -> None:
         self.connection = connection
         self.tracking = tracking
         self.modes: frozenset[str] = frozenset()
-        self.redirect = 0  # the number of the connection that is told in its place
+        self.redirect = 0  # id of the connection that gets its invalidations
         self.prefixes: dict[str, None] = {}
-        self.caching = False  # CLIENT CACHING was said of the next command
+        self.caching = False  # CLIENT CACHING applies to the next command
         self.is_broken = False  # the other connection is gone
-        self.reads_together = False  # its newest read was one of a transaction
+        self.reads_together = False  # its last read was part of a transaction
         self.rows: Rows = connection.front.rows
-        self.known: Final[dict[str, Row]] = {}  # none: each command is looked at
+        self.known: Final[dict[str, Row]] = {}  # always empty, so every command calls `find`
 
-    # In the place of Rows
+    # The interface of Rows
 
     def known_at(self, offset: int) -> dict[str, Row]:
-        """Of Rows."""
         return self.known
 
     def find(self, name: str, offset: int = 0) -> Row | None:
-        """The row of the client's next command; that of a read notes its keys, if it is to.
-
-        They are told without their database, as Redis does.
-        """
+        """Look up a command, and make a read record its keys. Like Redis, ignore the database."""
         row = self.rows.find(name, offset)
         is_noted = self.caching if OPTIN in self.modes else not self.caching
         if row is None or not row.read or not is_noted or BCAST in self.modes:
@@ -95,10 +91,10 @@ class Tracked:
         noting.least, noting.most = row.least, row.most
         return noting
 
-    # What it is told
+    # Invalidation
 
     def tell(self, keys: list[Any] | None) -> None:
-        """These keys have changed; None: all may have."""
+        """Invalidate `keys`, or everything if it is None."""
         if not self.redirect:
             if self.connection.proto == 3:
                 self._say(Message("invalidate", keys))
@@ -123,7 +119,7 @@ class Tracked:
 
 
 class Tracking(Origin):
-    """The clients of a node that track, and the keys that they may have. Loop thread only."""
+    """A node's tracking clients, and the keys that they may have cached. Loop thread only."""
 
     def __init__(self, front: Front, applier: Applier, switched: Callable[[], None]) -> None:
         super().__init__()
@@ -132,14 +128,14 @@ class Tracking(Origin):
         self.clients: dict[Connection, Tracked] = {}
         self._applier = applier
         self._switched = switched
-        # By key the numbers of connections, which say nothing any more when these are gone
+        # Connection ids by key. Ids of closed connections are skipped.
         self._readers: OrderedDict[Any, dict[int, None]] = OrderedDict()
         self._by_number: dict[int, Tracked] = {}
         self._size = 0
         self._broadcast: dict[str, dict[Tracked, None]] = {}  # by prefix
 
     def begin(self, connection: Connection, modes: frozenset[str], redirect: int) -> Tracked:
-        """Let a client track, or track otherwise."""
+        """Turn tracking on for a client, or change its options."""
         client = self.clients.get(connection)
         if client is None:
             client = self.clients[connection] = connection.rows = Tracked(self, connection)
@@ -151,7 +147,7 @@ class Tracking(Origin):
         return client
 
     def end(self, connection: Connection) -> None:
-        """A client tracks no more, if it did. Its notes go when their keys are told."""
+        """Turn tracking off. The client's entries are removed as their keys are invalidated."""
         client = self.clients.pop(connection, None)
         if client is None:
             return
@@ -168,13 +164,13 @@ class Tracking(Origin):
             self._switched()
 
     def broadcast(self, client: Tracked, prefixes: Iterable[str]) -> None:
-        """Tell a client of all keys that begin like this."""
+        """Subscribe a client to all keys with these prefixes."""
         for prefix in prefixes:
             client.prefixes[prefix] = None
             self._broadcast.setdefault(prefix, {})[client] = None
 
     def note(self, client: Tracked, keys: list[Any]) -> None:
-        """A client reads these keys now."""
+        """Record that a client has read these keys."""
         client.reads_together = client.connection.blocked
         for key in keys:
             readers = self._readers.setdefault(key, {})
@@ -185,10 +181,7 @@ class Tracking(Origin):
             self._tell_readers(next(iter(self._readers)), by_command=False)
 
     def changed(self, keys: list[Any] | None, by_command: bool = True) -> None:
-        """Of Changes: these keys have changed; None: all may have.
-
-        `by_command`: the command of the log that runs did it, not the time.
-        """
+        """Invalidate `keys`, or everything if it is None. `by_command` is False for expiry."""
         if keys is None:
             self.forget()
             return
@@ -223,16 +216,16 @@ class Tracking(Origin):
             if client is None:
                 continue
             if by_command and self._is_own(client):
-                self.note(client, [key])  # it knows of this change, not of the next one
+                self.note(client, [key])  # NOLOOP: keep tracking the key for the next change
             else:
                 client.tell([key])
 
     def _is_own(self, client: Tracked) -> bool:
-        """Whether a client with NOLOOP sent the command of the log that runs."""
+        """Whether a client with NOLOOP sent the command being applied."""
         return NOLOOP in client.modes and self._applier.author() is client.connection
 
     def forget(self) -> None:
-        """Tell all clients to forget everything: nobody knows what has changed."""
+        """Invalidate everything for all clients."""
         self._readers.clear()
         self._changed.clear()
         self._size = 0
@@ -241,18 +234,18 @@ class Tracking(Origin):
 
 
 def tracking_of(connection: Connection) -> Tracking:
-    """That of its node."""
+    """The `Tracking` of the connection's node."""
     tracking: Tracking = connection.front.host.store.changes.tracking
     return tracking
 
 
 def find(connection: Connection) -> Tracked | None:
-    """How a connection tracks; None where it does not."""
+    """A connection's tracking state, or None if tracking is off."""
     return tracking_of(connection).clients.get(connection)
 
 
 def flags_of(connection: Connection) -> str:
-    """Its flags in CLIENT LIST."""
+    """The tracking flags for CLIENT LIST."""
     client = find(connection)
     if client is None:
         return ""

@@ -1,4 +1,4 @@
-"""CLIENT TRACKING and the subcommands beside it, in the words of Redis 7; see `tracking`."""
+"""CLIENT TRACKING and related subcommands, with the messages of Redis 7. See `tracking`."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def _read_options(connection: Connection, words: Words) -> tuple[frozenset[str],
 
 
 def _check(client: Tracked | None, modes: frozenset[str], prefixes: list[str]) -> None:
-    """Whether options fit to each other, and to how a client tracks already."""
+    """Raise CommandError if the options conflict with each other or with the current ones."""
     before = frozenset() if client is None else client.modes
     again = (
         "before disabling tracking for this client, and then re-enabling it with a different mode"
@@ -98,7 +98,7 @@ def _check_prefix(prefix: str, others: list[str], which: str) -> None:
 
 
 def client_caching(connection: Connection, words: Words) -> Any:
-    """CLIENT CACHING YES|NO: whether the keys of the next command are noted."""
+    """CLIENT CACHING YES|NO: whether the keys of the next command are tracked."""
     client, answer = find(connection), words[2].upper()
     if client is None:
         raise CommandError(
@@ -135,6 +135,6 @@ def client_trackinginfo(connection: Connection, words: Words) -> Any:
 
 
 def client_getredir(connection: Connection, words: Words) -> Any:
-    """CLIENT GETREDIR: which connection is told in place of this one; 0 for itself."""
+    """CLIENT GETREDIR: the id that gets the invalidations, or 0 without redirection."""
     client = find(connection)
     return -1 if client is None else client.redirect

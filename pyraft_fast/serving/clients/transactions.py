@@ -1,15 +1,11 @@
-"""MULTI to EXEC: commands of one client that take effect together, with nothing between them.
+"""MULTI and EXEC: a client's commands take effect together, with nothing between them.
 
-A transaction first collects: each command is checked as far as that needs no data, and answered
-with QUEUED. EXEC puts all of them into one batch, one behind the other. The log holds a batch whole
-or not at all, and every node applies it in one go; reads among them ride in it, at their places.
-Where there are only reads they run as one read, at the level of their connection.
+Each command is checked as far as possible without data, and answered with QUEUED. EXEC puts them
+all into one batch, which every node applies in one go. Reads ride in that batch at their positions.
+A transaction with only reads runs as a single read, at the connection's read level.
 
-As in Redis (https://redis.io/docs/latest/develop/using-commands/transactions/) a command that fails
-undoes none of the others, and all answers come as one list. It refuses to know what commands mean.
-
-Behind WATCH all of it is one command of the log, which does nothing where a watched key has changed
-(`watching`).
+As in Redis, a failing command undoes none of the others. After WATCH, the whole transaction becomes
+one conditional command in the log (see `watching`).
 """
 
 from __future__ import annotations
@@ -97,7 +93,7 @@ class Transaction(Origin):
         self.commands.append((row, words))
 
     def _select(self, row: Row, words: list[str]) -> Row:
-        """SELECT counts for the commands behind it at once, and for its connection at EXEC."""
+        """A queued SELECT applies to later queued commands at once, and to the client at EXEC."""
         connection = self.connection
         try:
             offset = self.offset = connection.front.rows.select(words[1])
@@ -172,7 +168,7 @@ class Transaction(Origin):
             self._instead = value
 
     def encode(self, value: Any) -> None:
-        """Write the next answer down, or that there is no room for it."""
+        """Encode the next answer, or an error if the reply grows too large."""
         row, begin = self.commands[self._answered][0], len(self.out)
         self._answered += 1
         if isinstance(value, Wait):
@@ -184,7 +180,7 @@ class Transaction(Origin):
             encode_into(self.out, CommandError(error), self.connection.proto, row)
 
     def refuse(self, error: RaftException) -> None:
-        """Of Origin. What the writes are told counts, which may have happened."""
+        """A write's error wins over a read's TRYAGAIN, because the write may have happened."""
         if self._instead is None or not isinstance(error, TryAgain):
             self._instead = error
         if self._watch is not None:
@@ -206,7 +202,7 @@ class Transaction(Origin):
 
 
 def _as_one(reads: list[tuple[Row, list[str]]]) -> Row:
-    """One read in the place of several, each of which may fail for itself."""
+    """Combine several reads into one. Each can fail on its own."""
 
     def function(host: Any, _: Any) -> list[Any]:
         return [row.perform(host, words) for row, words in reads]

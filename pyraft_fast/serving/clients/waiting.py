@@ -1,12 +1,11 @@
-"""Commands whose callers wait at this node, until something is there for them.
+"""Blocking commands: their callers wait at this node until a key has something for them.
 
-A caller waits in the queue of each key that its command asked for. When an entry has touched such a
-key, the command runs again: of those that take something as many as there are elements, longest
-waiting first, and all others. Who finds nothing, since somebody was quicker, keeps its place. So a
-caller that waits costs no log entry and no polling, and only the attempt that finds something goes
-through the log.
+A caller joins the queue of each key that it named. When an entry touches the key, waiting commands
+run again. Commands that consume elements are woken oldest first, one per element; all others are
+woken together. A caller that finds nothing keeps its place. Waiting needs no log entry and no
+polling: only an attempt that finds something goes through the log.
 
-An element that was taken for a caller who is gone by then is put back where it was.
+If a caller disconnects while an element is being taken for it, the element is put back.
 """
 
 from __future__ import annotations
@@ -33,19 +32,19 @@ if TYPE_CHECKING:
     from pyraft_fast.worker.data.store import Store
 
 Keys: TypeAlias = Mapping[int, Iterable[Any]]  # by database
-# Who waits for a key, longest first: those who take from the same elements together (`Wait.share`),
-# and under None those who only look.
+# A key's waiters, oldest first. Consumers of the same elements share a queue (`Wait.share`).
+# Waiters that only read are under None.
 Queues: TypeAlias = "dict[tuple[Any] | None, dict[Waiter, None]]"
 STARTS_PER_TURN: Final = 32  # so that other clients are served while thousands begin to wait
 AGAIN_SECONDS: Final = 0.1  # after an attempt that surely did not happen
 
 
 class Waiter(Parked):
-    """A caller that waits, and the answer it gets."""
+    """A blocked caller, and the future of its answer."""
 
     __slots__ = (
-        "born", "database", "has_missed", "is_trying", "keys", "pending_error", "row", "timer", "wait",
-        "waits",
+        "born", "database", "has_missed", "is_trying", "keys", "pending_error", "row", "timer",
+        "wait", "waits",
     )  # fmt: skip
 
     def __init__(self, waits: Waits, row: Row, words: Any, offset: int, now: float) -> None:
@@ -56,19 +55,18 @@ class Waiter(Parked):
         self.born = now
         self.keys: tuple[Any, ...] = ()
         self.otherwise: Any = None
-        self.wait: Wait | None = None  # what its command said when it found nothing
+        self.wait: Wait | None = None  # returned by its command when it found nothing
         self.is_trying = False
         self.pending_error: RaftException | None = None  # if its attempt finds nothing
-        self.has_missed = False  # a key was touched meanwhile, behind what was found
+        self.has_missed = False  # a key was touched during the attempt
         self.timer: asyncio.TimerHandle | None = None
 
     def leave(self, answer: Any) -> None:
-        """Of Parked: its client is gone or was told to go on, or the node stops."""
         self.waits.end(self, answer)
 
     def abandon(self) -> None:
-        """Of Future, from any thread: the program that called does not wait any more."""
-        with contextlib.suppress(RuntimeError):  # the loop is closed, and has answered all
+        """Cancel the wait. Safe to call from any thread."""
+        with contextlib.suppress(RuntimeError):  # a closed loop has no waiters
             self.waits.loop.call_soon_threadsafe(self.leave, None)
 
 
@@ -81,33 +79,33 @@ class Attempt(Call):
     promised: tuple[Any, ...]  # its keys in `Front.promised`
 
     def deliver(self, value: Any, source: Any) -> None:
-        """Of Origin: at the place of the command, before later entries can pass unnoticed."""
+        """Park at once, so that no later entry can touch the keys unnoticed."""
         if isinstance(value, Wait):
             self.waiter.waits.park(self.waiter, value)
         super().deliver(value, source)
 
 
 class Waits:
-    """Everybody who waits at this node. Loop thread only."""
+    """All blocked callers of this node. Loop thread only."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, front: Front) -> None:
         self.loop = loop
         self._front = front
-        # Who waits for each key, by database. Stores look here whether a key counts.
+        # Waiters by database and key. Stores check here whether a changed key matters.
         self._queues: dict[int, dict[Any, Queues]] = {}
         self.waiters: dict[Waiter, None] = {}
         self._new: deque[Waiter] = deque()  # their first attempt is yet to start
         self._starts = 0  # in this turn
 
     def count_parked(self) -> int:
-        """How many surely have a place in the queue of a key: their command has found nothing."""
+        """Count the waiters whose first attempt has found nothing."""
         return sum(waiter.wait is not None for waiter in self.waiters)
 
     def begin(self, row: Row, words: Any, offset: int) -> Future:
         """Run a command that may wait; the future gets its answer."""
         waiter = Waiter(self, row, words, offset, self.loop.time())
         self.waiters[waiter] = None
-        self._queues.setdefault(waiter.database, {})  # looked at from here on
+        self._queues.setdefault(waiter.database, {})  # watch this database from now on
         self._new.append(waiter)
         self._start_some()
         return waiter
@@ -173,7 +171,7 @@ class Waits:
                 self._try(waiter)
             return
         if isinstance(value, SURELY_NOT) and waiter.keys:
-            self.loop.call_later(AGAIN_SECONDS, self._try, waiter)  # it has waited, and goes on
+            self.loop.call_later(AGAIN_SECONDS, self._try, waiter)  # it keeps waiting
             return
         is_gone = waiter.done()
         keys = waiter.keys
@@ -188,7 +186,7 @@ class Waits:
             self._put_back(words, waiter.worker_offset)
 
     def _put_back(self, words: Any, offset: int) -> None:
-        """Nobody else has it, so this goes on until it is written, or may be."""
+        """Write an element back. We have the only copy, so retry after any definite failure."""
         call = Call(words, offset, Future(words))
         call.future.add_done_callback(lambda done: self._was_put_back(words, offset, done.value))
         self._front.calls.write_last(call)
@@ -198,7 +196,7 @@ class Waits:
             self.loop.call_later(AGAIN_SECONDS, self._put_back, words, offset)
 
     def park(self, waiter: Waiter, wait: Wait) -> None:
-        """A command found nothing: from now on its keys count."""
+        """Queue a waiter under its keys, after its command has found nothing."""
         waiter.has_missed = False
         if waiter.keys or waiter.done():
             return  # it has kept its place, or does not need one any more
@@ -229,10 +227,7 @@ class Waits:
                 del queues[key]
 
     def end_all(self, error: RaftException) -> None:
-        """The node stops, or cannot serve any more.
-
-        Whose attempt is in the log already, and cannot be undone, is told what becomes of it.
-        """
+        """Fail all waiters. One whose write is in flight and cannot be undone gets its result."""
         for waiter in list(self.waiters):
             row = waiter.row
             if waiter.is_trying and row.write and give_back_of(row.function) is None:
@@ -241,12 +236,12 @@ class Waits:
                 self.end(waiter, error)
 
     def look(self) -> None:
-        """From now on note which of the keys are touched that somebody waits for."""
+        """Start recording changes to keys that have waiters."""
         for database, queues in self._queues.items():
             self._store(database).notes.ask(queues)
 
     def look_away(self) -> Keys:
-        """End that; returns them."""
+        """Stop recording, and return the keys that were touched."""
         hits = {}
         for database in self._queues:
             notes = self._store(database).notes
@@ -258,7 +253,7 @@ class Waits:
         return self._front.host.store.databases.enter(database)
 
     def touched(self, keys: Keys) -> None:
-        """An entry has changed these keys, or may have."""
+        """Wake the waiters of keys that may have changed."""
         for database, names in keys.items():
             self._touched(database, names)
 
@@ -271,7 +266,7 @@ class Waits:
             for group, queue in list(queues[key].items()):
                 if group is None:
                     chosen = [waiter for waiter in queue if _room(waiter, key, value) > 0]
-                else:  # however many wait, as many as may find something
+                else:  # wake only as many as there are elements
                     chosen = list(islice(queue, max(0, _room(next(iter(queue)), key, value))))
                 for waiter in chosen:
                     if group is not None and waiter.row.write:
@@ -280,7 +275,7 @@ class Waits:
                         self.loop.call_soon(self._try, waiter)
 
     def all_touched(self) -> None:
-        """The data came from elsewhere: nobody knows what has changed."""
+        """Check every waiter after a snapshot has replaced the data."""
         self.touched({database: list(queues) for database, queues in self._queues.items()})
 
 

@@ -1,12 +1,11 @@
-"""WATCH at this node: which of its clients watch, and what an EXEC behind it does.
+"""WATCH, and the EXEC that depends on it.
 
-WATCH puts the keys into the log, under a number that no other watch of this session has. EXEC puts
-that number there with the writes of the transaction, as one command: each node finds out whether
-the watch is whole, and runs all of them or none (`worker.data.watches`). The reads between the
-writes run here alone, at their places.
+WATCH logs its keys under a number that is unique in this session. EXEC logs that number and the
+transaction's writes as one command. Each node then checks that the watch is intact, and runs all of
+the writes or none (`worker.data.watches`). Reads between them run only on this node.
 
-UNWATCH, DISCARD and the like are answered at once. Once a second this node looks which of its
-watches nobody needs any more, also those of its earlier starts, and an entry takes them away.
+UNWATCH and DISCARD are answered at once. Once a second, this node proposes an entry that removes
+its unused watches, including those from before a restart.
 """
 
 from __future__ import annotations
@@ -32,11 +31,11 @@ if TYPE_CHECKING:
     from pyraft_fast.serving.clients.transactions import Transaction
     from pyraft_fast.worker.words import Words
 
-INSIDE_BITS: Final = 40  # of a position, below the place inside an EXEC
+INSIDE_BITS: Final = 40  # the place within an EXEC is stored above these bits of a position
 
 
 class Watching:
-    """Loop thread only."""
+    """The watches of this node's clients. Loop thread only."""
 
     def __init__(self, front: Front, shard: Shard) -> None:
         self._front = front
@@ -46,16 +45,13 @@ class Watching:
         watches.execute = self._execute
         watches.counts = self._counts
         self._by_client: dict[Connection, Watched] = {}
-        self._waiting: dict[Watch, Transaction] = {}  # for the verdict
+        self._waiting: dict[Watch, Transaction] = {}  # their EXEC is in flight
         self._number = 0
 
     # Clients
 
     def watch(self, client: Connection, keys: list[str]) -> None:
-        """Let the next transaction of a client depend on these keys. The log gives the answer.
-
-        Raises RaftException where they cannot be watched.
-        """
+        """Propose a watch; the client is answered when it is applied. Raises RaftException."""
         error = self._shard.versions.need(LEVEL, WATCH)
         if client.offset == NOWHERE:
             error = nowhere()
@@ -78,11 +74,11 @@ class Watching:
         self._by_client[client] = Watched(known.watch, nbytes, databases)
 
     def leave(self, client: Connection) -> Watched | None:
-        """A client watches nothing any more; returns what it watched until now."""
+        """Remove and return a client's watch."""
         return self._by_client.pop(client, None)
 
     def propose(self, transaction: Transaction, watched: Watched) -> None:
-        """Let a transaction take effect if the watch is whole. Raises CommandError."""
+        """Propose a transaction that runs only if the watch is intact. Raises CommandError."""
         writes = [
             [row.offset, *words] if row.offset else words
             for row, words in transaction.commands
@@ -94,11 +90,11 @@ class Watching:
         self._waiting[watched.watch] = transaction
 
     def forget(self, watch: Watch) -> None:
-        """Nobody waits for the answers of a transaction any more."""
+        """Forget a transaction that has been answered with an error."""
         self._waiting.pop(watch, None)
 
     def second_passed(self) -> None:
-        """Take away the watches of this node that no client has."""
+        """Propose removing this node's unused watches."""
         clients, proposer = self._front.clients, self._front.proposer
         for client in [one for one in self._by_client if one.id not in clients]:
             del self._by_client[client]
@@ -113,12 +109,12 @@ class Watching:
     # The log
 
     def _counts(self) -> bool:
-        """Of Watches: whether a command of the log runs, and no read that only this node has."""
+        """Whether a replicated command is running, rather than a read on this node alone."""
         applier = self._shard.applier
         return applier.applying and not applier.position & RIDING
 
     def _execute(self, node: Any, words: Words) -> Any:
-        """Of Watches: the writes of a transaction, or nothing where its watch is broken."""
+        """Apply a watched EXEC. Returns nil if the watch is broken."""
         _, name, writes, *databases = words
         watch = Watch(*name)
         transaction = self._waiting.pop(watch, None)
@@ -147,7 +143,7 @@ class Watching:
         return []
 
     def _run(self, words: Words, position: int) -> Any:
-        """Run a write as if it stood in the log by itself; the place decides its dice."""
+        """Run one write of the transaction. Its position seeds its random numbers."""
         self._shard.applier.position = position
         offset, words = (words[0], words[1:]) if isinstance(words[0], int) else (0, words)
         return self._shard.applier.run_inner(offset, words)

@@ -1,8 +1,7 @@
-"""The consensus process seen from the serving loop: its pipe, its ring, its death.
+"""The serving loop's connection to the consensus process: the pipe, the ring and the slot.
 
-Messages go down a non-blocking socket at once, or queue here in order while it is full; what
-the other side says is handed to the loop as events. The end of the pipe is the end of the
-process, whatever the reason, and is told once.
+Messages are sent at once, or queued in order while the pipe is full. Incoming messages become
+events. When the pipe closes, the process counts as dead.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from pyraft_fast.settings import Settings
 logger = logging.getLogger(__name__)
 
 REAP_SECONDS: Final = 0.1  # a process that closed its pipe is about to be gone
-BACKLOG_PARTS_MAX: Final = 10_000  # unsent, past which reads are lost, as `treaty` allows
+BACKLOG_PARTS_MAX: Final = 10_000  # beyond this, read requests and notes are dropped
 PARTS_MAX: Final = 64  # of one write
 REQUESTS: Final[dict[str, Any]] = {
     "change": pipe.Change, "transfer": pipe.Transfer, "status": pipe.Status, "leave": pipe.Leave,
@@ -36,12 +35,12 @@ REQUESTS: Final[dict[str, Any]] = {
 
 
 def spawner(settings: Settings, listener: socket.socket, lock_fd: int) -> Spawn:
-    """How the consensus process of this node is started, again and again if need be."""
+    """Return a function that starts, or restarts, the node's consensus process."""
     return lambda loop, events: ConsensusChild(settings, listener.fileno(), lock_fd, loop, events)
 
 
 class ConsensusChild:
-    """One consensus process; see `treaty.Consensus`. Loop thread only."""
+    """Implements `consensus_link.Consensus` with a real process. Loop thread only."""
 
     def __init__(
         self,
@@ -61,8 +60,8 @@ class ConsensusChild:
         self.lease = self._child.reader.posted
         self._slot = self._child.slot
         self._heard_bytes = self._child.reader.heard
-        self._given_bytes = 0  # for the pipe, since the beginning
-        self._proposed_bytes = 0  # of these: no batch passes by the last one there by the slot
+        self._given_bytes = 0  # total written or queued for the pipe
+        self._proposed_bytes = 0  # end of the last batch in the pipe; the slot must not overtake it
         self._decoder = pipe.Decoder()
         self._backlog: deque[bytes | memoryview] = deque()
         self._open = True
@@ -74,7 +73,7 @@ class ConsensusChild:
     def pid(self) -> int:
         return self._child.pid
 
-    # Down
+    # Sending
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
         may_pass = self._heard_bytes() >= self._proposed_bytes
@@ -88,7 +87,7 @@ class ConsensusChild:
         return self._is_added(self._slot.add(count, payload))
 
     def _is_added(self, added: int) -> bool:
-        """What became of commands for the slot; consensus is told if it asked."""
+        """Interpret the slot's result, and wake consensus if it asked for that."""
         if added == ADDED_TELL:
             wake(self._child.to_consensus)
         return added != NOT_ADDED
@@ -160,7 +159,7 @@ class ConsensusChild:
                 self._backlog.appendleft(memoryview(part)[sent:])
             sent -= len(part)
 
-    # Up
+    # Receiving
 
     def _readable(self) -> None:
         try:
@@ -179,7 +178,7 @@ class ConsensusChild:
                 if not self._open:
                     return
         except ProtocolError as error:
-            logger.error("the consensus process sent nonsense: %s", error)
+            logger.error("the consensus process sent a malformed message: %s", error)
             self._child.kill()
             self._gone()
 
@@ -205,7 +204,7 @@ class ConsensusChild:
             raise ProtocolError(f"a {type(message).__name__} message goes the other way")
 
     def _gone(self) -> None:
-        """The pipe ended: tell it once."""
+        """Report once that the process has ended."""
         if not self._open:
             return
         self._stop_listening()
@@ -217,7 +216,7 @@ class ConsensusChild:
         clear(self._child.to_serving)
         self._events.records()
 
-    # The end
+    # Closing
 
     def _stop_listening(self) -> None:
         if self._open:

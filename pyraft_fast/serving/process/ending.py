@@ -1,7 +1,6 @@
-"""Lets a node end in order with its program, where nothing else has told it to stop.
+"""Shuts a node down cleanly when its program exits without stopping it.
 
-A program may start a node and go on without ever waiting for it: a web server that imports a module
-with one does. Its node hands over its leadership all the same, and closes its files.
+A web server, for example, may import a module that starts a node and never wait for it.
 """
 
 from __future__ import annotations
@@ -13,10 +12,10 @@ from pyraft_fast.serving.process.signals import LOOK_SECONDS
 
 
 class Ending(threading.Thread):
-    """Calls `stop` when no thread is left that keeps the program alive, and waits for `stopped`.
+    """Calls `stop` when the program's last non-daemon thread ends, then waits for `stopped`.
 
-    Python waits for this thread, which is no daemon. `atexit` would be too late: from Python 3.12
-    on nothing can start a thread or fork there, and a node that stops does.
+    Python waits for this thread, too. `atexit` would be too late: since Python 3.12 it cannot start
+    threads or fork, and a stopping node does both.
     """
 
     def __init__(self, nid: str, stopped: threading.Event, stop: Callable[[], None]) -> None:
@@ -25,7 +24,6 @@ class Ending(threading.Thread):
         self._stop_node = stop
 
     def run(self) -> None:
-        """Of Thread."""
         while not self._stopped.wait(LOOK_SECONDS):
             if not any(map(_keeps_alive, threading.enumerate())):
                 self._stop_node()
@@ -33,5 +31,5 @@ class Ending(threading.Thread):
 
 
 def _keeps_alive(thread: threading.Thread) -> bool:
-    """Whether the program goes on as long as this thread does."""
+    """Whether this thread keeps the program running."""
     return thread.is_alive() and not thread.daemon and not isinstance(thread, Ending)

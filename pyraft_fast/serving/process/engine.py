@@ -1,9 +1,8 @@
-"""The engine of a node: the thread of its serving loop, and the safe way in from other threads.
+"""Runs a node's serving loop in a thread, and gives other threads safe access to it.
 
-Starting takes what the node needs (folder, lock, ports) in the caller's thread, so that every
-refusal is raised there, in one line; it returns when clients are served. Stopping gives all of
-it back within its time limit, whatever hangs. In between, commands of other threads are queued
-to the loop; futures carry the answers back.
+`start` acquires the folder, lock and ports in the caller's thread, so errors are raised there.
+`stop` releases them within its time limit, even if something hangs. In between, commands from other
+threads are queued to the loop, and futures carry the answers back.
 """
 
 from __future__ import annotations
@@ -50,18 +49,17 @@ from pyraft_fast.worker.waiting import Look
 logger = logging.getLogger(__name__)
 
 STOP_SECONDS: Final = 5.0
-SETTLE_SECONDS_MAX: Final = 10.0  # of a start, for members to say what they can
+SETTLE_SECONDS_MAX: Final = 10.0  # after a start, for members to report their commands
 HANDLER: Final = Caller(is_nested=True)
-CALLS_PER_TURN: Final = 1024  # in-process commands that are dispatched before clients are looked at
+CALLS_PER_TURN: Final = 1024  # in-process commands dispatched before sockets are polled again
 SpawnMaker = Callable[[Settings, socket.socket, int], Spawn]
-CHILD_STOP_SHARE: Final = 0.75  # of the time to stop that consensus gets to hand over
+CHILD_STOP_SHARE: Final = 0.75  # of the stop timeout, for handing over leadership
 
 
 class Engine:
-    """Start, stop and in-process commands of one node. Safe to use from any thread.
+    """Starts and stops a node, and runs in-process commands. Safe to use from any thread.
 
-    `spawn(settings, peer_listener, lock_fd)` returns how a consensus process is started, for
-    tests; the default starts the real one.
+    Tests pass `spawn(settings, peer_listener, lock_fd)` to replace the consensus process.
     """
 
     def __init__(
@@ -71,7 +69,7 @@ class Engine:
         spawn: SpawnMaker = child.spawner,
     ) -> None:
         self._host = host
-        host.store.databases.users.ask_for(settings.password)  # before anybody may look
+        host.store.databases.users.ask_for(settings.password)  # before any port opens
         self.settings = settings
         self.port = settings.port
         self.where = Address(settings.bind_host, settings.port)  # an IP while it runs
@@ -80,7 +78,7 @@ class Engine:
         self._thread: threading.Thread | None = None
         self._ident = 0  # of that thread, while it runs
         self._loop: asyncio.AbstractEventLoop | None = None
-        self.on_event: Callable[[], None] | None = None  # the node may have another role
+        self.on_event: Callable[[], None] | None = None  # called when the role may have changed
         self._callbacks = Callbacks(host)
         self._service: Service | None = None
         self._listeners: list[socket.socket] = []
@@ -90,7 +88,7 @@ class Engine:
         self._ended = threading.Event()
         self._ended.set()
 
-    # What the node shows
+    # Status
 
     @property
     def role(self) -> str:
@@ -118,15 +116,15 @@ class Engine:
 
     @property
     def members(self) -> Members:
-        """The membership that the log has led to here."""
+        """The membership as of the last applied entry."""
         service = self._service
         return service.shard.applier.members if service is not None else NOBODY
 
     @property
     def random(self) -> Dice:
-        """Dice for handlers: alike on every node for the command being applied.
+        """A random source that gives a handler the same numbers on every node.
 
-        Other threads get dice of their own: a draw of theirs would shift those of a handler.
+        Other threads get a separate one, so that they cannot disturb a handler's sequence.
         """
         service = self._service
         if service is None or not self.in_loop():
@@ -135,27 +133,27 @@ class Engine:
 
     @property
     def started_ms(self) -> int:
-        """When this start began, epoch milliseconds of this machine's clock."""
+        """The time of this start, in epoch milliseconds."""
         service = self._service
         return service.shard.started_ms if service is not None else 0
 
     @property
     def running(self) -> bool:
-        """Whether the loop's thread lives."""
+        """Whether the serving thread is running."""
         return not self._ended.is_set()
 
     def facts(self) -> dict[str, Any]:
-        """What INFO shows; see worker.info."""
+        """The facts for INFO; see `worker.admin.info`."""
         return facts.gather(self._host, self.settings, self._service)
 
     def observe(self) -> Future:
-        """What monitoring shows: those facts and more, as the serving loop sees them now."""
+        """Gather the facts for monitoring, on the serving loop."""
         future = Future(("observe",))
         gather = partial(observing.gather, self._host, self.settings)
         return self._in_loop_soon(future, lambda service: future.set(gather(service)))
 
     def may_look(self, name: str, password: str) -> bool:
-        """Whether this user may see that."""
+        """Whether this user may see the node's status."""
         return self.knows_users and self._host.store.databases.users.may_look(name, password)
 
     @property
@@ -179,10 +177,10 @@ class Engine:
             self._host.store.changes.evicted = self._host.store.databases.expired_keys = 0
 
     def in_loop(self) -> bool:
-        """Whether the caller is a handler: the loop's own thread, which must not wait."""
+        """Whether the caller runs in the serving thread, and so must not block."""
         return self._ident == threading.get_ident()
 
-    # Life
+    # Starting and stopping
 
     def start(self) -> None:
         """Start the node; returns when it serves clients on its port.
@@ -261,7 +259,7 @@ class Engine:
         self._thread.start()
 
     def _undo_start(self) -> None:
-        """Give back what a start got that failed half-way."""
+        """Release whatever a failed start has acquired."""
         self._callbacks.stop(0)
         self._thread = None
         self._ended.set()
@@ -288,17 +286,17 @@ class Engine:
             loop.close()
             self._ident = 0
             self._ended.set()
-            self._refuse_calls()  # the last: whoever sees the end refuses by himself
+            self._refuse_calls()  # from now on `submit` sees `_ended` and refuses calls itself
 
     def stop_with_all(self) -> None:
-        """Every node of the cluster stops now: let `stop` wait for the others' last writes, too."""
+        """Make `stop` wait for the other nodes' last writes, because they are stopping, too."""
         if self._service is not None:
             self._service.all_stop = True
 
     def stop(self, timeout: float = STOP_SECONDS) -> None:
-        """Stop the node in order and give everything back, within about `timeout` seconds.
+        """Shut down cleanly and release all resources, within about `timeout` seconds.
 
-        From the loop's own thread or a callback it only begins to stop.
+        In the serving thread it only starts the shutdown.
         """
         loop, service, thread = self._loop, self._service, self._thread
         if thread is None or loop is None or service is None:
@@ -320,7 +318,7 @@ class Engine:
         self._callbacks.stop(timeout)
 
     def join(self, timeout: float | None = None) -> bool:
-        """Wait until the loop has ended; False when it has not within `timeout` seconds."""
+        """Wait until the loop has ended. Returns False after `timeout` seconds."""
         return self._ended.wait(timeout)
 
     def _release_resources(self) -> None:
@@ -332,7 +330,7 @@ class Engine:
             self._lock_fd = -1
 
     def forked(self) -> None:
-        """Of `forks.Forked`: this is a child that the program forked, and has no node."""
+        """In a forked child: release the copies of the node's descriptors."""
         self._loop = None
         self._release_resources()
         if self._service is not None:
@@ -341,10 +339,9 @@ class Engine:
     # Commands of this process
 
     def submit(self, words: Sequence[Any], offset: int = 0) -> Future:
-        """Run a command; the future gets its reply value, or the error it failed with.
+        """Run a command. The future gets its reply or its error.
 
-        The words are taken as they are now, and the value is the caller's own.
-        Inside a handler that the log runs, or a read, a write is refused: every node runs it.
+        Both the words and the reply are copied. Handlers of reads and writes cannot submit writes.
         """
         future = Future(words, offset)
         if not isinstance(words, Iterable) or isinstance(words, (str, bytes)):
@@ -381,9 +378,9 @@ class Engine:
         verdict = service.front.gate.admit(HANDLER, None if row is None else row.whole, call.words)
         if verdict is not None:
             call.finish(verdict)
-        elif not row.write:  # at the time and place of the handler that asks
+        elif not row.write:  # runs inside the calling handler
             value = row.perform(self._host, call.words)
-            # Through the stored object a handler may change the data, as it does on older nodes.
+            # At level 1 the handler gets the stored object itself, as on older nodes.
             call.finish(handed_out(value) if self._host.store.level > 1 else value)
         elif not service.front.reader.alone:
             call.finish(
@@ -421,7 +418,7 @@ class Engine:
         return self._in_loop_soon(future, lambda service: service.shard.ask(future, request))
 
     def _settings_changed(self) -> None:
-        """In any thread: a program may change them, too."""
+        """Apply changed settings. Called from any thread."""
         if self.in_loop() and self._service is not None:
             self._service.apply_settings()
         else:
@@ -440,10 +437,7 @@ class Engine:
         return future
 
     def catch_up(self) -> Future:
-        """Done when this node can answer, and has all that was acknowledged before.
-
-        An error where nobody can tell now.
-        """
+        """Completes when this node serves and has every acknowledged write, or with an error."""
         future = Future(("catch up",))
 
         def has_read(service: Service, reading: Future) -> None:
@@ -485,21 +479,21 @@ class Engine:
         return self._ask("transfer", nid)
 
     def status(self) -> Future:
-        """What consensus knows of itself, as a dict."""
+        """Ask consensus for its status, as a dict."""
         return self._ask("status")
 
     def begin_backup(self) -> Future:
-        """Begin a backup of now for a client that fetches it; the answer is its name."""
+        """Start a backup for a client to download. The answer is its name."""
         future = Future(("backup",))
         return self._in_loop_soon(future, lambda at: at.shard.saving.backups.begin(future))
 
     def read_backup(self, name: str, offset: int) -> Future:
-        """A piece of it; see `Backups.read`."""
+        """Read a piece of a backup; see `Backups.read`."""
         future = Future(("backup",))
         self._in_loop_soon(future, lambda at: at.shard.saving.backups.read(future, name, offset))
         return future
 
     def checkpoint(self, filename: str | None = None) -> Future:
-        """Write a snapshot now; the answer is its path, or `filename`, where a copy then lies."""
+        """Write a snapshot, and copy it to `filename` if given. The answer is the path."""
         future = Future(("checkpoint",))
         return self._in_loop_soon(future, lambda at: at.shard.saving.want(future, filename))

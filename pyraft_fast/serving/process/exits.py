@@ -1,9 +1,7 @@
-"""What a node that had to stop leaves its program and whoever watches over that: why, and a status.
+"""Makes sure that a node's failure is noticed, even in a program that never checks.
 
-A program may wait in `join()` and then simply end, have no logging, or run the node in a thread.
-It would end in silence and as if all were well. So the reason goes to standard error where no log
-takes it, and the process ends with the node's status, unless the program has looked at that: then
-it knows, and decides itself. Nothing here ends a process, which may have other things to do.
+The reason goes to standard error if no log handler takes it. The process exits with the node's
+status, unless the program has read that status. Nothing here ends the process.
 """
 
 from __future__ import annotations
@@ -17,31 +15,31 @@ from pyraft_fast._system import exit_with
 
 
 class Exit:
-    """How one node ended: `status` 0 and no `reason` as long as nothing made it stop."""
+    """How a node ended. `status` is 0 and `reason` is empty unless it failed."""
 
     def __init__(self) -> None:
         self.status = 0
         self.reason = ""
 
     def begin(self) -> None:
-        """The node starts, perhaps once more."""
+        """Reset for a new start."""
         self.see()
         self.status, self.reason = 0, ""
 
     def fail(self, status: int, reason: str) -> None:
-        """The node has to stop, and the process ends with that status if nobody looks."""
+        """Record a failure, and make `status` the exit status of the process."""
         self.status, self.reason = status, reason
         _unseen[self] = None
         _tell()
 
     def see(self) -> None:
-        """The program looks."""
+        """The program has read the status, so leave the exit status to it."""
         if self in _unseen:
             del _unseen[self]
             _tell()
 
 
-_unseen: Final[dict[Exit, None]] = {}  # of all nodes of this process, the oldest first
+_unseen: Final[dict[Exit, None]] = {}  # unread failures in this process, oldest first
 
 
 def _tell() -> None:
@@ -49,7 +47,7 @@ def _tell() -> None:
 
 
 def is_heard(logger: logging.Logger, level: int) -> bool:
-    """Whether a handler that the program has set up takes a line of that level."""
+    """Whether the program has a log handler that accepts `level`."""
     at: logging.Logger | None = logger if logger.isEnabledFor(level) else None
     while at is not None:
         if any(h.level <= level and type(h) is not logging.NullHandler for h in at.handlers):
@@ -59,7 +57,7 @@ def is_heard(logger: logging.Logger, level: int) -> bool:
 
 
 def say(line: str) -> None:
-    """Write a line to standard error, if somebody still takes it."""
+    """Write a line to standard error, unless it is closed."""
     if sys.stderr is not None:
         with contextlib.suppress(OSError, ValueError):
             sys.stderr.write(f"{line}\n")

@@ -1,4 +1,4 @@
-"""What others on the network may do with a node: it says so at its start, or refuses them."""
+"""Warnings about unprotected ports, and protected mode."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from pyraft_fast.settings import Settings
 
 
 def exposure(settings: Settings) -> list[str]:
-    """What whoever reaches the node can do, a line each. Nothing is said of one that nobody can."""
+    """Return a warning for each way that strangers could access the node."""
     said = []
     if settings.has_door and settings.accept_unproven:
         said.append(
-            "nodes that prove nothing are let in, as --accept-unproven says; when all nodes have "
-            "what the others ask for, start this one without it"
+            "--accept-unproven lets nodes connect without authentication; when all nodes have "
+            "their secret or certificate, start this one without it"
         )
     if is_loopback(settings.bind_host) or is_loopback(resolve_host(settings.bind_host)):
         return said
@@ -33,7 +33,7 @@ def exposure(settings: Settings) -> list[str]:
 
 
 def _lets_anyone_in(settings: Settings) -> bool:
-    """Whether some port serves clients that have shown nothing."""
+    """Whether a port serves clients that have neither a password nor a certificate."""
     is_certified = settings.tls_port == settings.port and settings.tls_auth_clients == "yes"
     return settings.password is None and not is_certified
 

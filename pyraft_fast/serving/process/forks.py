@@ -1,8 +1,7 @@
-"""What a process that the user's program forks keeps of a node: nothing, the node is its parent's.
+"""Detaches nodes from the children that the user's program forks.
 
-A fork (`os.fork`, `multiprocessing` where it forks) has copies of all descriptors. As long as it
-lives, they would hold ports, the folder's lock and the clients' connections of a node that has
-ended. And its threads are not there: what it asked of the node would never be answered.
+A child inherits all descriptors, and would keep the ports, the folder lock and client connections
+open after the node has ended. It has none of the node's threads, so its requests would hang.
 """
 
 from __future__ import annotations
@@ -13,10 +12,10 @@ from typing import Final, Protocol
 
 
 class Forked(Protocol):
-    """What a fork must let go of."""
+    """An object that must be cleaned up in a forked child."""
 
     def forked(self) -> None:
-        """In the child: give back what it got a copy of, and take nothing more."""
+        """Release inherited resources, and refuse further work."""
 
 
 _RUNNING: Final[weakref.WeakSet[Forked]] = weakref.WeakSet()

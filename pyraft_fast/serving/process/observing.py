@@ -13,19 +13,19 @@ from pyraft_fast.settings import NO_EVICTION, Settings
 
 TICKS: Final = os.sysconf("SC_CLK_TCK")
 PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
-REACHED_MS_MAX: Final = 5000  # since a member was last heard of
-CPU_AT, RSS_AT = 11, 21  # in /proc/PID/stat, behind the name
+REACHED_MS_MAX: Final = 5000  # since the last contact with a member
+CPU_AT, RSS_AT = 11, 21  # fields of /proc/PID/stat, counted after the name
 
 
 class Usage(NamedTuple):
-    """What a process has used of its machine."""
+    """The resource usage of a process."""
 
     cpu_seconds: float
     memory_bytes: int
 
 
 def usage_of(pid: int) -> Usage:
-    """Of any process; zeros where it is gone."""
+    """Read a process's usage. Returns zeros if it does not exist."""
     try:
         with open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:
             fields = file.read().rpartition(")")[2].split()
@@ -36,7 +36,7 @@ def usage_of(pid: int) -> Usage:
 
 
 def gather(host: Host, settings: Settings, service: Service) -> dict[str, Any]:
-    """The facts of INFO, and these. Loop thread only."""
+    """Return the facts of INFO plus those for monitoring. Loop thread only."""
     found = facts.gather(host, settings, service)
     service.readiness.report()  # the other nodes must know before a probe does
     writer, ports = service.shard.saving.writer, service.ports
@@ -76,7 +76,7 @@ def _disk(folder: str) -> dict[str, int]:
 
 
 def _reached(found: dict[str, Any]) -> dict[str, int]:
-    """How many voters a leader has heard of lately, itself among them."""
+    """On a leader, count the voters with recent contact, including itself."""
     if found["role"] != "leader":
         return {}
     others = [

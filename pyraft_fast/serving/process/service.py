@@ -1,7 +1,4 @@
-"""The serving loop: a shard and its front, from the first client to the last.
-
-Everything here runs in one thread and nothing waits.
-"""
+"""Connects a shard to its front. Everything here runs in the serving loop, and never blocks."""
 
 from __future__ import annotations
 
@@ -42,7 +39,7 @@ STATUS_SECONDS: Final = 1.0
 
 
 class Service:
-    """Loop thread only, but for plain reads of facts."""
+    """A running node. Other threads may only read its attributes."""
 
     _listener: socket.socket
     _secured: socket.socket | None
@@ -78,15 +75,12 @@ class Service:
         self.status: dict[str, Any] = {}
         self.born = time.monotonic()
         self.stopped = Future(("stop",))
-        self.all_stop = False  # with this node every other one of the cluster
+        self.all_stop = False  # the whole cluster is stopping
         self.ports: Ports | None = None
         self._stop: Stopping | None = None
 
     def start(self, listener: socket.socket, secured: socket.socket | None = None) -> None:
-        """Start consensus; clients are let in when it is ready and the data is loaded.
-
-        `secured` listens for those with TLS, where that is another port.
-        """
+        """Start consensus. The listeners accept clients once the data are loaded."""
         self._listener, self._secured = listener, secured
         for name in self.shard.rows.hidden():
             self.host.log_warn(
@@ -96,13 +90,13 @@ class Service:
         self.shard.begin()
 
     def apply_settings(self) -> None:
-        """They have changed, by CONFIG SET or by the program."""
+        """Apply settings that CONFIG SET or the program has changed."""
         self.front.slow_log.choose(self.settings)
         self.front.limit_clients(self.settings.clients_max)
         self.host.store.changes.choose_events(self.settings.notify_events)
         self.shard.memory.look()
 
-    # Of `shard.Owner`
+    # Called by the shard
 
     def currency_changed(self) -> None:
         """The shard has caught up with the log, or has fallen behind."""
@@ -153,7 +147,7 @@ class Service:
         close_all(self.host, out)
 
     def entries_skipped(self) -> None:
-        close_all(self.host, "it goes on behind a snapshot, without the messages before that")
+        close_all(self.host, "this node loads a snapshot and skips the messages before it")
 
     def resume(self) -> None:
         self.front.resume()
@@ -174,11 +168,11 @@ class Service:
 
     @property
     def handling(self) -> bool:
-        """Whether a handler runs now, so that commands of this thread come from it."""
+        """Whether a handler is running. Commands from this thread then come from that handler."""
         return self.shard.applier.applying or self.front.reader.alone or self.front.reader.reading
 
     def call(self, call: Call) -> None:
-        """An in-process command."""
+        """Run an in-process command."""
         if self.shard.is_ending():
             call.finish(refusal())
         else:
@@ -186,7 +180,7 @@ class Service:
             self.front.calls.submit(call)
 
     def propose(self, level: int, words: list[Any]) -> Future:
-        """Put an entry of the system's own into the log, once all nodes know its level."""
+        """Propose a system command. It is refused unless all nodes support `level`."""
         call = Call(words, SYSTEM_OFFSET, Future(words))
         row = Row(words[0], fail, 1, UNLIMITED, {})
         row.write, row.offset = True, SYSTEM_OFFSET
@@ -225,7 +219,7 @@ class Service:
         self.switching.update_status(status.get("peers", []))
 
     def stop(self, seconds: float) -> None:
-        """Stop in order, see `stopping`, within about `seconds`; `stopped` is set at the end."""
+        """Shut down within about `seconds`, then set `stopped`. See `stopping`."""
         if not self.shard.is_stopping:
             self.shard.is_stopping = True
             self.door.save()

@@ -1,8 +1,7 @@
-"""How a thread waits for the end of a node while signals may ask for it.
+"""Waits for a node to end, and stops it on a signal.
 
-Python runs a signal's handler in the main thread only, between two steps of it. A signal that came
-just before that thread began to sleep, or that the kernel gave to another thread, does not wake it.
-So it sleeps in slices.
+Python runs signal handlers only in the main thread. A signal does not wake that thread if it
+arrives just before a sleep, or is delivered to another thread. So we sleep in short intervals.
 """
 
 from __future__ import annotations
@@ -27,11 +26,7 @@ DEFAULTS: Final[dict[signal.Signals, Any]] = {
 
 
 def wait_for_end(ended: threading.Event, stop: Callable[[], None], timeout: float | None) -> bool:
-    """Wait until `ended` is set; False when it is not within `timeout` seconds.
-
-    In the main thread the signals of `on_signals` call `stop` meanwhile, unless the program handles
-    them.
-    """
+    """Wait for `ended`, with `on_signals` in effect. Returns False after `timeout` seconds."""
     until = math.inf if timeout is None else time.monotonic() + timeout
     with on_signals(stop):
         while not ended.wait(min(LOOK_SECONDS, max(0.0, until - time.monotonic()))):
@@ -46,10 +41,9 @@ def on_signals(
     numbers: Collection[signal.Signals] = tuple(DEFAULTS),
     in_asyncio: bool = False,
 ) -> Iterator[None]:
-    """Within it SIGINT, SIGTERM and SIGHUP call `stop`, unless the program handles them.
+    """Call `stop` on SIGINT, SIGTERM and SIGHUP, unless the program handles them itself.
 
-    Only in the main thread, which alone may say what a signal does. `in_asyncio`: what
-    `asyncio.run` does at SIGINT is not the program's own.
+    This works only in the main thread. `in_asyncio` also replaces the handler of `asyncio.run`.
     """
     if threading.current_thread() is not threading.main_thread():
         yield
@@ -63,7 +57,7 @@ def on_signals(
             signal.signal(number, DEFAULTS[signal.Signals(number)])
             signal.raise_signal(number)
             return
-        # The next signal may come within `stop`, which holds locks that it would wait for.
+        # A second signal may interrupt `stop`, and would deadlock on its locks.
         nonlocal is_told
         if not is_told:
             is_told = True
@@ -81,19 +75,19 @@ def on_signals(
         yield
     finally:
         for number, handler in taken.items():
-            if signal.getsignal(number) is handle:  # else the program handles it by now
+            if signal.getsignal(number) is handle:  # the program may have replaced it
                 signal.signal(number, handler)
 
 
 def _is_of_asyncio(handler: object) -> bool:
-    """Whether `asyncio.run` has set it, which cancels the program's coroutine."""
+    """Whether `asyncio.run` installed this handler."""
     owner = getattr(getattr(handler, "func", None), "__self__", None)
     return type(owner).__module__ == "asyncio.runners"
 
 
 @contextlib.contextmanager
 def looking(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
-    """Within it an event loop that has nothing to do looks for signals, too, now and then."""
+    """Wake an idle event loop regularly, so that it notices signals."""
     timer: asyncio.TimerHandle | None = None
 
     def look() -> None:

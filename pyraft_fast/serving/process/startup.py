@@ -1,7 +1,4 @@
-"""What a node must hold before it may start: its folder, the folder's lock and its two ports.
-
-Each refusal is one line that names the thing and says what to do.
-"""
+"""Prepares a node's folder and ports, and warns about likely configuration mistakes."""
 
 from __future__ import annotations
 
@@ -20,12 +17,12 @@ from pyraft_fast.storage.snapshot import remove_leftovers
 
 CLIENT_BACKLOG: Final = 511
 PEER_BACKLOG: Final = 128
-ANYWHERE: Final = frozenset({"0.0.0.0", "::"})  # to listen on; nobody can be reached there
+ANYWHERE: Final = frozenset({"0.0.0.0", "::"})  # valid for binding, but not as an address
 NIDS_SHOWN: Final = 8
 
 
 def make_folder(folder: str) -> None:
-    """Make the folder and check that files can be made in it; raises StartError."""
+    """Create the folder and check that it is writable. Raises StartError."""
     try:
         Path(folder).mkdir(parents=True, exist_ok=True)
     except FileExistsError:
@@ -37,9 +34,9 @@ def make_folder(folder: str) -> None:
 
 
 def clean_folder(folder: str, nid: str) -> None:
-    """Remove what a crash left of a snapshot; the lock must be held.
+    """Remove half-written snapshots. The caller must hold the lock.
 
-    Raises StartError, also where `pyraft-fast recover` was interrupted between old files and new.
+    Raises StartError if that fails, or if `pyraft-fast recover` was interrupted.
     """
     try:
         if any(mark in os.listdir(folder) for mark in names.recover_marks(nid)):
@@ -55,10 +52,7 @@ def clean_folder(folder: str, nid: str) -> None:
 
 
 def doubts(settings: Settings) -> list[str]:
-    """What a person may have meant differently, a line each. Raises StartError.
-
-    Nothing of it keeps a node from starting: alone, or on purpose, all of it works.
-    """
+    """Return warnings about settings that work but are probably mistakes. Raises StartError."""
     said = _doubts_about_address(settings)
     folder, nid = settings.folder, settings.nid
     try:
@@ -84,9 +78,7 @@ def doubts(settings: Settings) -> list[str]:
 
 
 def _refuse_swapped(settings: Settings, found: list[str]) -> None:
-    """Without files of its own, a node must not begin anew beside those of a listed member that
-    runs elsewhere: folders were swapped, and the cluster needs what is in them. Raises StartError.
-    """
+    """Raise StartError if an empty node was given the folder of another listed member."""
     folder, nid = settings.folder, settings.nid
     for other, address in settings.others:
         if other in found and not _is_in_use(folder, other):
@@ -98,7 +90,7 @@ def _refuse_swapped(settings: Settings, found: list[str]) -> None:
 
 
 def _is_in_use(folder: str, nid: str) -> bool:
-    """Does a node run on these files?"""
+    """Whether a running node holds these files."""
     try:
         lock = lock_folder(folder, nid, 0.0, traceless=True)
     except StartError:
@@ -109,17 +101,17 @@ def _is_in_use(folder: str, nid: str) -> bool:
 
 
 def _doubts_about_address(settings: Settings) -> list[str]:
-    """Can others reach the node where they are told to?"""
+    """Return warnings if other nodes cannot reach the advertised address."""
     host = host_of(settings.addr)
     if host in ANYWHERE or (is_loopback(host) and _lists_other_machines(settings)):
         listening = f", and --bind {host} to listen everywhere" if host in ANYWHERE else ""
         return [
-            f"others are told to find this one at {settings.addr}, where they find themselves; "
+            f"others are told to find this one at {settings.addr}, which is their own machine; "
             f"give an address of this machine with -a{listening}"
         ]
     if not is_loopback(settings.bind_host) and is_loopback(resolve_host(settings.bind_host)):
         return [
-            f"{settings.bind_host} stands for this machine alone here (see /etc/hosts), so nobody "
+            f"{settings.bind_host} resolves to a loopback address (see /etc/hosts), so nobody "
             "else can reach this node; give an address of this machine with -a, or add "
             "--bind 0.0.0.0 to listen everywhere"
         ]
@@ -137,7 +129,7 @@ def _lists_other_machines(settings: Settings) -> bool:
 
 
 def resolve_host(host: str) -> str:
-    """The IP on which `listen` listens for `host`; "" where it cannot."""
+    """The IP that `listen` would bind for `host`, or "" if it does not resolve."""
     try:
         return str(_place(host, 0)[-1][0])
     except OSError:
@@ -147,7 +139,7 @@ def resolve_host(host: str) -> str:
 def _place(host: str, port: int) -> tuple[Any, ...]:
     """Family, type, protocol, name and address for a listening socket. Raises OSError."""
     found = socket.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-    # `localhost` and other names may stand for both; `redis-cli -p PORT` asks 127.0.0.1.
+    # Prefer IPv4: `localhost` may resolve to both, and redis-cli connects to 127.0.0.1.
     return min(found, key=lambda info: info[0] != socket.AF_INET)
 
 
@@ -168,7 +160,7 @@ def listen(host: str, port: int, backlog: int, purpose: str, flag: str = "-a") -
         if error.errno == errno.EADDRINUSE:
             hint = f"is in use; stop the program that holds it or choose another port with {flag}"
         elif error.errno == errno.EADDRNOTAVAIL:
-            hint = f"cannot be bound: {host} is no address of this machine; see --bind"
+            hint = f"cannot be bound: {host} is not an address of this machine; see --bind"
         else:
             hint = f"cannot be bound: {error.strerror}"
         raise StartError(f"port {port} ({purpose}) on {host} {hint}") from None

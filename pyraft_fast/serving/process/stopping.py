@@ -1,17 +1,13 @@
-"""An orderly end: nobody who asked this node for something is left in doubt.
+"""Graceful shutdown: every client learns whether its command ran.
 
-One step after the other:
+    finish    refuse new commands with TRYAGAIN; commit, apply and answer those in flight
+    leave     hand over leadership, disconnect from the other nodes, apply what is committed,
+              and write a last snapshot if one is needed
+    end       stop consensus, then close the connections
 
-    finish    no more commands are taken (TRYAGAIN: nothing happened). What is under way is
-              committed, applied and answered, as if the node went on
-    leave     consensus gives the leadership away and parts from the other nodes. The log of this
-              node grows no more, and all of it that is certain is applied
-    wrap up   the place for what is to be written last
-    end       of consensus, then of the connections
-
-From `leave` on a refusal is the last word on its connection: the end arrives with it, before the
-next command is on its way. Connections that are silent close last. Each step has its bound, so an
-accident on the way costs answers (UNCERTAIN) and never the end.
+From `leave` on, a refusal also closes its connection, before the client can send another command.
+Idle connections close last. Each step has a time limit, so a fault may cause UNCERTAIN answers but
+cannot prevent the shutdown.
 """
 
 from __future__ import annotations
@@ -28,11 +24,11 @@ if TYPE_CHECKING:
     from pyraft_fast.serving.clients.ports import Ports
     from pyraft_fast.serving.process.service import Service
 
-POLL_SECONDS: Final = 0.01  # between looks at what is waited for
-LEAVE_SECONDS_MAX: Final = 1.2  # consensus gives up to hand over before that
+POLL_SECONDS: Final = 0.01
+LEAVE_SECONDS_MAX: Final = 1.2  # longer than consensus tries to hand over
 END_SECONDS_MAX: Final = 0.5
-QUIET_SECONDS: Final = 0.25  # of the log, when all nodes stop: nobody needs a majority any more
-SILENT_SECONDS: Final = 0.05  # of a connection, before it is closed
+QUIET_SECONDS: Final = 0.25  # without new entries, when the whole cluster stops
+SILENT_SECONDS: Final = 0.05  # before idle connections are closed
 UNREAD_SECONDS_MAX: Final = 0.5  # for clients to read their last answers
 
 
@@ -42,18 +38,18 @@ def refusal() -> TryAgain:
 
 
 class Stopping:
-    """The steps of one service. Loop thread only."""
+    """The shutdown of one service. Loop thread only."""
 
     def __init__(self, service: Service, ports: Ports | None) -> None:
         self._service = service
         self._ports = ports
-        self._until = 0.0  # loop time, for who waits for an answer
-        self._silent_at = 0.0  # loop time from which who has said nothing has nothing to say
-        self._seen = (0, 0.0)  # the last applied entry, and since when it is that
+        self._until = 0.0  # deadline for commands in flight, in loop time
+        self._silent_at = 0.0  # when idle connections are closed
+        self._seen = (0, 0.0)  # the last applied index, and when it changed
         self._is_over = False
 
     def begin(self, seconds: float) -> None:
-        """The first step; all of them are to take no longer than `seconds`."""
+        """Start a shutdown that takes at most `seconds`."""
         service = self._service
         now = service.loop.time()
         self._until = now + seconds - LEAVE_SECONDS_MAX
@@ -75,7 +71,7 @@ class Stopping:
         if self._is_over:  # consensus has ended
             return
         if not (service.shard.role.serving or service.shard.proposer.is_awaited_sent):
-            self._refuse_rest()  # nobody is there to send it to
+            self._refuse_rest()  # there is no leader to send it to
         may_wait = service.shard.can_answer and service.loop.time() < self._until
         if may_wait and not self._is_finished():
             service.loop.call_later(POLL_SECONDS, self._finish)
@@ -83,7 +79,7 @@ class Stopping:
             self._leave()
 
     def _is_finished(self) -> bool:
-        """Whether everybody has an answer, and nobody elsewhere needs this node for one."""
+        """Whether all commands are answered, and no other node needs this one for a majority."""
         service = self._service
         now, index = service.loop.time(), service.shard.applier.index
         if index != self._seen[0]:
@@ -93,9 +89,9 @@ class Stopping:
         return service.shard.requests.idle and service.front.is_answered()
 
     def _refuse_rest(self) -> None:
-        """Answer what was never sent; nothing that was sent may lie before it.
+        """Refuse unsent commands, and then any that were waiting behind them.
 
-        Commands that waited for these answers come then, and are refused in their turn.
+        All sent commands must have been answered, or replies would be out of order.
         """
         service, refused = self._service, refusal()
         is_awaited = True
@@ -126,7 +122,7 @@ class Stopping:
         service.loop.call_later(LEAVE_SECONDS_MAX, left.set, None)
 
     def _left(self) -> None:
-        """Consensus is alone with its log, or takes too long; it may have ended, too."""
+        """Continue after consensus has left the cluster, timed out or died."""
         if not self._is_over:
             self._service.shard.apply_remaining()
             self._service.shard.write_last(self._end)
@@ -140,7 +136,7 @@ class Stopping:
             service.loop.call_later(END_SECONDS_MAX, self.over)
 
     def over(self) -> None:
-        """Consensus has ended, or has to now: what still waits for it is answered."""
+        """Kill consensus if it still runs, and fail everything that waits for it."""
         if self._is_over:
             return
         self._is_over = True
@@ -152,12 +148,12 @@ class Stopping:
         service.shard.role = RoleFact(NO_ROLE.role, before.term, "", "", False)
         if before.role == "leader":
             service.shard.callbacks.tell("on_leader_lost")
-        # What stood behind the last answers is to be read, too.
+        # Leave time to read and refuse commands that were pipelined behind the last answers.
         self._silent_at = max(self._silent_at, service.loop.time() + POLL_SECONDS)
         self._close()
 
     def _close(self) -> None:
-        """Close the connections that are left, when their clients have read what they were sent."""
+        """Close the remaining connections once their clients have read the output."""
         service = self._service
         now = service.loop.time()
         if now >= self._silent_at:

@@ -1,9 +1,8 @@
-"""Applies the log: every committed record comes here once, in order, and changes the data.
+"""Applies committed records to the data, once each and in order.
 
-It decides which entries take effect (`sessions`), at which time and with which dice handlers
-run, and who gets which answer. It refuses to know where records come from. The same bytes give
-the same data on every node: nothing here reads a clock or anything else of this process, except
-to answer the clients that wait at this node.
+It decides which entries take effect (`sessions`), gives handlers their time and random numbers, and
+passes answers to local clients. Applying is deterministic: no clock or other local state affects
+the data.
 """
 
 from __future__ import annotations
@@ -39,16 +38,16 @@ from pyraft_fast.worker.data.codes import DATABASE, PLAIN, SCRIPT, thaw_in_steps
 from pyraft_fast.worker.data.dice import Dice
 from pyraft_fast.worker.data.store import Store
 
-POSITION_BITS: Final = 20  # of a dice seed: the command's place in its entry
-RIDING: Final = 1 << 19  # in the place of a read that rides in a batch: no command's place
-RUN_SECONDS: Final = 0.0001  # of applying what nobody waits for, before others may run
-ITEMS_PER_SLICE: Final = 512  # of a snapshot, between looks at the clock
-FOUNDING_INDEX_MAX: Final = 2  # of the first membership; 2 behind a snapshot to start from
-LENGTH_PER_SLICE: Final = 64 * 1024  # of their values, in characters or elements
+POSITION_BITS: Final = 20  # low bits of a random seed: the command's position in its entry
+RIDING: Final = 1 << 19  # set in the position of a read, so that it shares no write's seed
+RUN_SECONDS: Final = 0.0001  # of background applying before yielding the processor
+ITEMS_PER_SLICE: Final = 512  # snapshot items loaded between clock checks
+FOUNDING_INDEX_MAX: Final = 2  # the first membership is entry 1, or 2 after a restore
+LENGTH_PER_SLICE: Final = 64 * 1024  # total length of those items, in characters or elements
 
 
 class NodeFailure(RaftException):
-    """This node cannot apply the log and must stop; the others may be well."""
+    """This node cannot apply the log and must stop. Other nodes may be unaffected."""
 
 
 class Applier:
@@ -75,17 +74,17 @@ class Applier:
         self._membership_changed = membership_changed
         self._track = Track(OFF, host.store) if track is None else track
         self._noting = False  # the entry being applied is digested
-        self._foreign = {} if foreign is None else foreign  # what only other nodes can run
-        self._has_new_others = has_new_others  # whether others could give their data
-        self.founded_ms = 0  # when the cluster was, if this node has seen that entry
+        self._foreign = {} if foreign is None else foreign  # commands that only others have
+        self._has_new_others = has_new_others  # whether another node could send a snapshot
+        self.founded_ms = 0  # when the cluster was founded, if this node applied that entry
         self.sessions = Sessions()
         self.incarnation = 0
         self.index = host.store.version = 0  # of the last applied entry; the store counts them, too
         self.term = 0  # of that entry
         self.time_ms = 0  # the cluster's clock at it
         self.position = 0  # of a command in its entry
-        self.applying = False  # handlers run
-        self.ops: Ops | None = None  # who waits here for the entry that is applied
+        self.applying = False  # handlers are running
+        self.ops: Ops | None = None  # local recipients of the current entry's answers
         self._authors: tuple[Ops, list[Origin]] = [], []
         self.membership = b""
         self.members = NOBODY
@@ -98,14 +97,12 @@ class Applier:
         self._runs_until = 0.0
 
     def give_way(self) -> None:
-        """Between two records: let others have the processor if nobody here waits for anything.
+        """Yield the processor between records, unless a local client is waiting.
 
-        Neither for what follows nor for an answer that is made and leaves at the end of the turn.
-
-        A follower takes what was committed in portions of milliseconds. Where processors are few
-        its own consensus would stand behind each, and with it whoever waits for the entries that it
-        is to write. Who takes long to give the processor back has it for no longer than this: a
-        follower must not fall behind. With digests of every entry others' clients wait, too.
+        A follower applies entries in bursts of milliseconds. With few processors, that would delay
+        its own consensus process and so the cluster's commits. After a long yield we run equally
+        long, to avoid falling behind. We never yield in digest mode `all`, where other nodes wait
+        for us.
         """
         began = now = time.monotonic()
         if began >= self._runs_until:
@@ -125,10 +122,9 @@ class Applier:
         return self._dice
 
     def record(self, record: Any) -> None:
-        """Take one record of the ring.
+        """Process one record from the ring. Raises NodeFailure if this node cannot apply it.
 
-        Raises NodeFailure when the log asks for what this node cannot do. A SNAPSHOT record
-        only sets `snapshot_wanted`; the caller drives `load` before the next record.
+        A SNAPSHOT record only sets `snapshot_wanted`. The caller must run `load` before going on.
         """
         head = header(record)
         if head.kind != KIND_COMMANDS:
@@ -137,7 +133,7 @@ class Applier:
             self._take(head, record)
 
     def _take(self, head: Header, record: Any) -> None:
-        """An entry of commands."""
+        """Apply an entry of commands."""
         self._check_next(head)
         if self._foreign:
             check_known(head.index, record, self._foreign)
@@ -197,10 +193,7 @@ class Applier:
             read_queue.applied(self.index)
 
     def _execute(self, source: Commands | None, ops: Ops | None, known: dict[str, Any]) -> None:
-        """Execute what an entry holds, piece by piece, and answer who waits here for it.
-
-        What one piece leaves behind, as memory and in the caches, is what the next one needs.
-        """
+        """Execute an entry in small pieces, so that each reuses memory that is still in cache."""
         done = answered = 0
         piece: list[tuple[int, list[Any]]] = []
         while True:
@@ -223,7 +216,7 @@ class Applier:
     def _apply(
         self, commands: list[tuple[int, list[Any]]], done: int, known: dict[str, Any]
     ) -> None:
-        """Execute commands that nobody waits for here; `done` were before them in their entry."""
+        """Execute commands that have no local client. `done` is the position of the first."""
         for offset, words in commands:
             self.position = done
             done += 1
@@ -237,7 +230,7 @@ class Applier:
         answered: int,
         known: dict[str, Any],
     ) -> int:
-        """The same with the reads between them. Returns how many of `ops` are answered."""
+        """Execute local commands and the reads between them. Returns the new `answered`."""
         position, total = 0, len(commands)
         while answered < len(ops):
             op = ops[answered]
@@ -252,7 +245,7 @@ class Applier:
                 value = self._run(row, words, origin)
             else:
                 origin, row, words = op
-                self.position = (done + position) | RIDING  # only here it runs: dice of its own
+                self.position = (done + position) | RIDING
                 value = self._ride(row, words, origin)
             origin.take(value, row)
             answered += 1
@@ -263,7 +256,7 @@ class Applier:
         return answered
 
     def _row_of(self, known: dict[str, Any], offset: int, words: list[Any]) -> Any:
-        """The row of a command, or what notes the changes of one."""
+        """The row of a command, wrapped if this entry is digested."""
         row = known.get(words[0]) if offset == 0 else None
         return self.find_row(offset, words) if row is None else row
 
@@ -279,10 +272,10 @@ class Applier:
         return value
 
     def _run(self, row: Row | Noted, words: list[Any], origin: Origin | None) -> Any:
-        """Run a handler for the log; the node cannot go on where it could not even do that."""
+        """Run a write handler. Exceptions become error replies, except for MemoryError."""
         tally: Tally
         if isinstance(row, Row):
-            plain = row  # of that type where this is compiled, which is quicker
+            plain = row  # a typed local is faster when compiled
             tally, function = plain.tally, plain.function
         else:
             tally, function = row.tally, row.function
@@ -294,7 +287,7 @@ class Applier:
         except RaftException as error:
             tally.fail(error)
             value = error
-        except MemoryError as error:  # other data here than elsewhere
+        except MemoryError as error:  # going on would leave this node with different data
             raise NodeFailure(f"out of memory in handler {row.name!r}") from error
         except BaseException as error:  # SystemExit too
             value = row.failure(error)
@@ -341,7 +334,7 @@ class Applier:
         return getattr(author, "connection", author)  # of a transaction
 
     def _other(self, head: Header, record: Any) -> None:
-        """A record of the ring that holds no commands."""
+        """Process a record that holds no commands."""
         kind = head.kind
         if kind == _entry.KIND_READ:
             self._read_queue.came_back(head.batch, head.index, head.time_ms, self.index)
@@ -365,19 +358,19 @@ class Applier:
             raise InvariantError(f"a record of kind {kind} in the ring")
 
     def _own(self, head: Header) -> Ops | None:
-        """Who waits here for an entry of this node that takes effect."""
+        """The recipients of an entry from this node, or None if it is from an earlier session."""
         own = head.start == self._proposer.start
         return self._proposer.applied(head.batch) if own else None
 
     def _skip(self, head: Header, verdict: int) -> None:
-        """An entry of commands that takes no effect."""
+        """Move past a duplicate, stale or out-of-order entry."""
         self._advance(head)
         own = head.origin == self.incarnation and head.start == self._proposer.start
         if own and verdict == GAP:
             self._proposer.gap_seen(self.sessions.last(head.origin, head.start))
 
     def find_row(self, offset: int, words: Any) -> Row | Noted:
-        """The handler for a command of the log; a node without it cannot keep up."""
+        """Find the handler of a logged command. Raises Unable or NodeFailure if it is missing."""
         version = self._rows.version
         row: Row | None = self._rows.find_logged(offset, words[0])
         if row is None and self._has_new_others and self._has_new_others():  # only at level 1
@@ -410,9 +403,9 @@ class Applier:
     # Snapshots
 
     def load(self, path: str) -> Iterator[None]:
-        """Replace all data by a snapshot's, a slice per step, so that the loop stays alive.
+        """Replace the data with a snapshot, yielding between slices to keep the loop responsive.
 
-        Raises StorageError for a file that cannot be read; the data is then useless.
+        Raises StorageError if the file cannot be read. The data are unusable after that.
         """
         store, lock = self._host.store, self._host.data_lock
         meta = read_meta(path)
@@ -426,7 +419,7 @@ class Applier:
                 yield
                 continue
             if isinstance(item, dict):
-                self._load_slice(store, slice_)  # it comes first: keys have an order
+                self._load_slice(store, slice_)  # keep the keys in order
                 with lock:
                     store.data.update(item)
                 yield
@@ -450,16 +443,16 @@ class Applier:
                     store.load_thawed(item.key, thawed, item.deadline_ms)
                 item = thawed = None
         self._load_slice(store, slice_)
-        self._restore_meta(meta)
+        self._take_over(meta)
 
     def _load_slice(self, store: Store, items: list[Item]) -> None:
-        """Take items of a snapshot that are not long; none are left in the list."""
+        """Store a list of small items, and clear the list."""
         with self._host.data_lock:
             for key, code, value, deadline_ms in items:
                 store.load_item(key, code, value, deadline_ms)
         items.clear()
 
-    def _restore_meta(self, meta: Meta) -> None:
+    def _take_over(self, meta: Meta) -> None:
         if meta.agreement:
             self._host.store.agree(read_agreement(meta.agreement))
         self.index = self._host.store.version = meta.index
@@ -477,16 +470,16 @@ class Applier:
         self._membership_changed()
 
     def behind(self, snapshot_index: int) -> tuple[int, int, int]:
-        """Commands, bytes and entries of the log behind the newest snapshot."""
+        """Count the commands, bytes and entries since the newest snapshot."""
         return self.commands, self.log_bytes, self.index - snapshot_index
 
     def discount(self, commands: int, log_bytes: int) -> None:
-        """So much of that is in a snapshot now."""
+        """Subtract what a new snapshot covers from those counts."""
         self.commands = max(0, self.commands - commands)
         self.log_bytes = max(0, self.log_bytes - log_bytes)
 
     def meta(self, cluster: int) -> Meta:
-        """The head of a snapshot of the data as it is now."""
+        """The header for a snapshot of the current data."""
         store = self._host.store
         return Meta(
             cluster=self.members.cluster or cluster,

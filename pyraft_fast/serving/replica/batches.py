@@ -1,13 +1,10 @@
-"""Batches of writes on their way through the log, and who is answered from them.
+"""Batches of writes on their way through the log.
 
-A batch gathers what one turn of the loop brought. Its `ops` list tells who is answered from it:
-an origin for each command of the payload, and a `Ride` for each read that a connection sent
-between its own writes; rides are executed here, at their place in the batch, and are no part of
-the payload.
+A batch's `ops` lists the recipients of its answers: an origin for each write, and a `Ride` for each
+read between writes. Those reads run only on this node, and are not part of the payload.
 
-Invariants: batch numbers of a session have no gap, and a sent batch keeps its payload and its
-place until the log has applied it, answered or not; so re-sending everything in order is always
-allowed, and is what closes a gap.
+A session numbers its batches without gaps. A sent batch is kept until it is applied, even if its
+clients have timed out. So resending all of them in order is always safe, and closes any gap.
 """
 
 from __future__ import annotations
@@ -40,7 +37,7 @@ class OpenBatch:
 
 
 class SentBatch:
-    """A batch with its number; `ops` is None once everybody in it was answered."""
+    """A numbered batch. `ops` is None once its clients have timed out."""
 
     def __init__(self, number: int, deadline: float) -> None:
         self.number = number
@@ -51,7 +48,7 @@ class SentBatch:
         self._parts: list[bytes] = []  # of the payload
 
     def add(self, count: int, payload: bytes, ops: Ops) -> None:
-        """Count commands in that are on their way in it."""
+        """Record more commands that were sent as part of this batch."""
         self.count += count
         self.nbytes += len(payload)
         self._parts.append(payload)

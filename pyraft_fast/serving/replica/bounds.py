@@ -1,4 +1,4 @@
-"""What the loops over commands keep to: values of `limits`, which a test may lower."""
+"""The `limits` that the command path checks, in an object so that tests can lower them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pyraft_fast import limits
 
 
 class Bounds:
-    """Of batches, and of what one client may have under way."""
+    """Limits per batch and per client."""
 
     def __init__(self) -> None:
         self.batch_bytes_soft = limits.BATCH_BYTES_SOFT

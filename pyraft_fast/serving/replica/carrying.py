@@ -16,7 +16,7 @@ from pyraft_fast.worker.words import Words, integer, positive
 
 
 class Known(Protocol):
-    """Where the rows of all commands are."""
+    """The part of `Rows` that this module needs."""
 
     waits: Any
 
@@ -25,7 +25,7 @@ class Known(Protocol):
 
 
 def carrying(rows: Known, whole: Row) -> Row:
-    """What clients find in place of `whole`, the row of RAFT.ONCE that goes into the log."""
+    """Wrap `whole`, the logged row of RAFT.ONCE, in the row that clients call."""
     offset = whole.offset
 
     def carried(words: Words) -> tuple[Row | None, Words]:
@@ -47,7 +47,7 @@ def carrying(rows: Known, whole: Row) -> Row:
         return rows.waits.begin(waiting, words, offset)
 
     def look(node: Any, words: Words) -> Any:
-        """What it answers without the log while there is nothing for its caller."""
+        """Answer without the log if the carried command would only wait."""
         idle = inside(words).whole.idle
         once = node.store.databases.once
         if idle is None or once.find(words[1], positive(words[2]), integer(words[3])) is not None:

@@ -1,13 +1,12 @@
-"""Which time it is: what the members' wall clocks say together, against the log's own clock.
+"""Derives the cluster's time from the members' wall clocks.
 
-Each node knows how far its wall clock is ahead of the log's clock (its shift), and tells the
-others. A majority that agrees within TOGETHER_MS says what the cluster's shift is; the leader puts
-a change into the log. So one wrong clock among three decides nothing, and a node alone follows its
-own.
+Each node reports its shift: how far its wall clock is ahead of the log's clock. A majority that
+agrees within TOGETHER_MS sets the cluster's shift, and the leader logs any change. So one wrong
+clock out of three has no effect, and a single node follows its own.
 
-When a leader's machine was started anew, nobody can tell how long the log's clock stood still: then
-what the wall clocks are ahead counts as that time, and keys end as if it had gone on. Until it is
-known nobody is served, but for WAIT_SECONDS at most.
+After a leader's machine reboots, it is unknown how long the log's clock stood still. The wall
+clocks' lead is taken as that downtime, and keys expire accordingly. Clients wait until it is known,
+for at most WAIT_SECONDS.
 """
 
 from __future__ import annotations
@@ -20,19 +19,16 @@ from typing import Any, Final, Protocol
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.upgrades.versions import Versions
 
-TOGETHER_MS: Final = 1000  # by which clocks may differ and still agree
+TOGETHER_MS: Final = 1000  # clocks this close count as agreeing
 MOVED_MS: Final = 250  # a shift that is further off is corrected
 WAIT_SECONDS: Final = 1.5  # for the clocks of a majority
-WRONG_MS: Final = 1000  # a clock that is further off is named
+WRONG_MS: Final = 1000  # a clock that is further off causes a warning
 SAY_AGAIN_SECONDS: Final = 600.0
-UNTOLD_MS: Final = 20 * 365 * 24 * 3_600_000  # ahead: a log's clock that has yet to begin
+UNTOLD_MS: Final = 20 * 365 * 24 * 3_600_000  # a larger shift means the log's clock is unset
 
 
 def majority_shift(shifts: Mapping[str, int], voters: int) -> int | None:
-    """What a majority of `voters` says together; None when none agrees.
-
-    Of several such majorities the one that agrees best counts, and its middle.
-    """
+    """The median shift of the majority that agrees best, or None if no majority agrees."""
     known = sorted(shifts.values())
     size = voters // 2 + 1
     groups = [known[at : at + size] for at in range(len(known) - size + 1)]
@@ -53,7 +49,7 @@ class ClockOwner(Protocol):
 
 
 class Clocks:
-    """Loop thread only."""
+    """This node's view of the cluster's time. Loop thread only."""
 
     def __init__(self, host: Host, loop: asyncio.AbstractEventLoop, owner: ClockOwner) -> None:
         self._host = host
@@ -69,13 +65,13 @@ class Clocks:
         self._said: dict[str, float] = {}
 
     def now_ms(self) -> int:
-        """The log's clock, as far as this side can tell."""
+        """Estimate the current time of the log's clock."""
         if self._steady_to_log_ms is None:
             return self._host.store.now_ms
         return steady_ms() + self._steady_to_log_ms
 
     def role_changed(self, leads: bool, serves: bool) -> None:
-        """The node's part in the cluster changed, or the level of the agreement."""
+        """A new leader must establish the time before it serves."""
         began = leads and not self._leads
         self._leads = leads
         if not serves:
@@ -87,7 +83,7 @@ class Clocks:
             self._owner.ask_status(self.update_status)
 
     def agreed(self) -> None:
-        """Another agreement is in force: the level says which clock the leader goes by."""
+        """Tell consensus which clock to use under a new agreement level."""
         if self.is_settled:
             self._owner.set_clock(self._host.store.level == 1, 0)
 
@@ -98,7 +94,7 @@ class Clocks:
             self._owner.update_serving()
 
     def update_status(self, status: dict[str, Any]) -> None:
-        """What consensus says of its clock; about every second."""
+        """Read the clock from a status of consensus. Called about every second."""
         if "clock_ms" not in status:
             return
         self.shift_ms = status["clock_shift_ms"]
@@ -110,7 +106,7 @@ class Clocks:
             self._warn_about_skew()
 
     def _judge(self) -> None:
-        """Where this node leads: correct what a majority says is wrong."""
+        """On the leader: correct the cluster's time if a majority disagrees with it."""
         if self.shift_ms is None:
             return
         in_force = self._host.store.shift_ms
@@ -130,10 +126,10 @@ class Clocks:
             self._owner.versions.propose_shift(said)
 
     def _others(self) -> Mapping[str, int]:
-        """Of other voters. Who has not heard of the log's time yet counts until it is known here.
+        """The other voters' shifts. Once the log's clock is set, older reports are ignored.
 
-        Example: a cluster is founded. Node 1 leads and sets the log's clock, and nodes 2 and 3 have
-        just said that their wall clocks are 57 years ahead of it.
+        Example: in a new cluster, node 1 leads and sets the log's clock. Nodes 2 and 3 have just
+        reported that their wall clocks are 57 years ahead of it.
         """
         others = self._owner.versions.shifts()
         if not self._is_sure:
@@ -142,7 +138,6 @@ class Clocks:
         return {nid: at for nid, at in others.items() if at < latest}
 
     def _warn_about_skew(self) -> None:
-        """Name clocks that are wrong."""
         off = {"this machine": self.off_ms}
         if self._leads:
             in_force = self._host.store.shift_ms
@@ -167,5 +162,5 @@ class Clocks:
 
 
 def steady_ms() -> int:
-    """Milliseconds of a clock that nobody sets and that goes on while the machine sleeps."""
+    """Monotonic milliseconds that keep counting while the machine is suspended."""
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000

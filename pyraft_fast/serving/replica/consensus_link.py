@@ -1,8 +1,4 @@
-"""What the serving loop expects of its consensus process, whoever plays it.
-
-`child.ConsensusChild` is the real one; tests hand in one that answers in the same process. The
-loop gives it an `Events` to call back, always from the loop's own thread.
-"""
+"""The interface between the serving loop and consensus. `child.ConsensusChild` implements it."""
 
 from __future__ import annotations
 
@@ -16,7 +12,7 @@ from pyraft_fast.serving.replica.propose import ProposalSink
 
 @dataclass(slots=True)
 class Events:
-    """Who is told what consensus says."""
+    """Callbacks for messages from consensus. They run in the loop's thread."""
 
     ready: Callable[[Ready], None]
     role: Callable[[RoleFact], None]
@@ -26,20 +22,20 @@ class Events:
     fatal: Callable[[int, str], None]
     records: Callable[[], None]
     ended: Callable[[str], None]  # the process is gone; the text says how
-    digests: Callable[[str, bytes], None]  # from the guard of that node
-    snapshot: Callable[[], None]  # there is none that could be sent to others
+    digests: Callable[[str, bytes], None]  # a note from another node
+    snapshot: Callable[[], None]  # consensus needs a new snapshot
 
 
 @dataclass(slots=True)
 class Request:
-    """Something asked of consensus that DONE will answer."""
+    """A request that consensus answers with DONE."""
 
     name: str
     fields: Sequence[Any] = ()
 
 
 class Consensus(ProposalSink, Protocol):
-    """The way to one running consensus process."""
+    """One running consensus process."""
 
     @property
     def pid(self) -> int:
@@ -49,49 +45,49 @@ class Consensus(ProposalSink, Protocol):
         """Ask for a read index, by the leader's lease if it holds one; may be lost."""
 
     def lease(self) -> tuple[int, int, int] | None:
-        """The lease this node holds: (commit index, cluster clock, until when by the steady clock,
-        in ms), zeros for none; None when it cannot be told now.
+        """This node's lease: (commit index, cluster clock, expiry by the steady clock), in ms.
+
+        All zeros means no lease. None means that it cannot be read right now.
         """
 
     def applied(self, index: int) -> None:
-        """Say up to where this side has the data: once at first, and records from there on follow;
-        then whenever a snapshot out of the ring is loaded, whose file may go from now on.
+        """Report the applied index: at the start, and after each snapshot from the ring.
+
+        Records follow from that index, and the snapshot's file may now be deleted.
         """
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
-        """A snapshot is durable."""
+        """Report that a snapshot is durable."""
 
     def fetch(self, index: int) -> None:
-        """This side cannot apply entry `index`: get a snapshot that holds it from another node, and
-        go on behind that one. Asked again, another node is tried.
-        """
+        """Fetch a snapshot that covers entry `index`. Each call tries a different node."""
 
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
-        """Say which time it is: see `clocks`."""
+        """Adjust the log's clock; see `clocks`."""
 
     def attend(self, is_so: bool) -> None:
-        """Say whether clients wait here for what others write: then each commit is told at once."""
+        """Ask for each commit without delay, while local clients wait for others' writes."""
 
     def request(self, request_id: int, request: Request) -> None:
         """Ask for a membership change, a transfer, the status, or to leave the other nodes."""
 
     def digests(self, nid: str, note: bytes) -> None:
-        """Pass a note on to the guard of node `nid`, of all other nodes if ""; may be lost."""
+        """Send a note to node `nid`, or to all others if it is "". It may be lost."""
 
     def shutdown(self) -> None:
-        """End."""
+        """Ask the process to exit."""
 
     def take(self, bytes_max: int) -> Sequence[Any]:
         """Records that have arrived, valid until `release`."""
 
     def release(self) -> None:
-        """Give the room of what was taken back."""
+        """Free the ring space of the records that were taken."""
 
     def sleep(self) -> bool:
-        """Say that this side waits to be told; False when something arrived meanwhile."""
+        """Ask to be woken for the next record. Returns False if one has already arrived."""
 
     def kill(self) -> None:
         """End the process now and reap it."""
 
     def close(self) -> None:
-        """Give back descriptors and mappings; the process is gone."""
+        """Release descriptors and mappings after the process has ended."""

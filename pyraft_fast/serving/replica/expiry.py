@@ -1,8 +1,7 @@
-"""Lets keys end through the log: the leader proposes an empty batch when a deadline is due.
+"""Expires keys on an idle cluster.
 
-A key is removed by the time stamp of an entry, on every node at the same place. While writes
-flow their stamps do it; on an idle cluster somebody must propose, and only the leader does, one
-empty batch at a time.
+An entry's timestamp removes the keys that are due, at the same point on every node. When there are
+no writes, the leader proposes empty batches for that, one at a time.
 """
 
 from __future__ import annotations
@@ -16,8 +15,8 @@ from pyraft_fast.worker.data.store import Store
 
 CHECK_SECONDS: Final = 0.1
 REST_SECONDS: Final = 1.0  # between checks while no entry comes and no deadline is near
-LATE_MS: Final = 5  # so that consensus, which stamps the entry, knows of it, too
-GIVE_UP_SECONDS: Final = 5.0  # after which a tick that was never applied counts as lost
+LATE_MS: Final = 5  # margin, so that the entry's timestamp is past the deadline
+GIVE_UP_SECONDS: Final = 5.0  # until an unapplied tick counts as lost
 
 
 class Expiry:
@@ -37,12 +36,12 @@ class Expiry:
         self._timer: asyncio.TimerHandle | None = None
         self._asked_for = 0  # the deadline the newest tick was proposed for
         self._asked_at = 0.0
-        self._asked_behind = 0  # the entry after which it was
+        self._asked_behind = 0  # the applied index at that time
         self._checked_behind = -1  # the newest entry at the last check
         self._is_resting = False
 
     def lead(self, leading: bool) -> None:
-        """This node leads now, or no longer."""
+        """Start or stop the timer when leadership changes."""
         if leading and self._timer is None:
             self._check()
         elif not leading and self._timer is not None:
@@ -70,7 +69,7 @@ class Expiry:
         self._proposer.tick()
 
     def applied(self) -> None:
-        """Entries were applied. Each removes some of the keys that are due: go on with the rest."""
+        """An entry removes a limited number of keys. Propose another if more are due."""
         store = self._store
         if self._is_resting and self._timer is not None:  # there may be a nearer deadline
             self._timer.cancel()

@@ -1,4 +1,4 @@
-"""What a node tells the others of its memory."""
+"""The memory status that nodes report to each other."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class Fill(NamedTuple):
-    """How full it is."""
+    """How close a node is to `maxmemory`."""
 
-    is_full: bool = False  # it refuses what may need more memory
-    permille: int = 0  # of its limit, if keys may go for its sake
+    is_full: bool = False  # it refuses writes that may need more memory
+    permille: int = 0  # of its limit, if it allows eviction

@@ -1,7 +1,7 @@
-"""The membership as the serving side sees it: who is in, and whose sessions count.
+"""The membership as the serving process sees it.
 
 The payload of a membership entry is `[cluster, [[nid, addr, incarnation, role], ...], removed
-incarnations, bootstrap]` in msgpack. What it means for elections is no business of this room.
+incarnations, bootstrap]` in msgpack.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pyraft_fast.errors import ProtocolError
 
 
 class Member(NamedTuple):
-    """One member; `role` is voter or learner."""
+    """One member. `role` is voter, learner or observer."""
 
     nid: str
     addr: str
@@ -33,7 +33,7 @@ NOBODY = Members(0, (), ())
 
 
 def read_members(payload: bytes) -> Members:
-    """Read a membership payload; b"" is nobody. Raises ProtocolError for anything malformed."""
+    """Decode a membership payload, which may be empty. Raises ProtocolError if it is malformed."""
     if not payload:
         return NOBODY
     try:

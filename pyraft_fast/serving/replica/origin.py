@@ -32,16 +32,16 @@ class Origin:
         self.rides = 0  # its reads in that batch
         self.dirty = False  # it is due to be settled
         self.counts_from = EVER  # until this loop time it waited for its client, not the cluster
-        self.level: Any = None  # at which it reads
+        self.level: Any = None  # its read level
         self.out = bytearray()
         self.writing_paused = False  # its client must read before more is produced
 
     def expect(self, count: int) -> None:
-        """So many more answers will come."""
+        """Expect `count` more answers."""
         self.waiting += count
 
     def wrote(self, serial: int, count: int) -> None:
-        """So many writes went into the batch with this serial number."""
+        """Record that `count` writes joined batch `serial`."""
         if self.batch_serial != serial:
             self.batch_serial = serial
             self.rides = 0

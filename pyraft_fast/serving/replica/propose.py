@@ -1,11 +1,10 @@
-"""Gathers writes into batches, sends them to consensus, and remembers them until applied.
+"""Gathers writes into batches, sends them to consensus, and keeps them until they are applied.
 
-It decides when a batch is closed, sent, sent again and given up. It refuses to know what a command
-means and whether this node leads: consensus forwards batches itself.
+It does not know whether this node leads, because consensus forwards batches itself.
 
-What a client is told follows from one fact, whether its batch got a number. Without one it
-surely did not happen (CLUSTERDOWN); with one it may happen now or later (UNCERTAIN), and the
-batch stays in the session, re-sent in order, since the log only takes a session without gaps.
+A client's error depends on whether its batch got a number. If not, the write surely did not happen
+(CLUSTERDOWN). If so, it may happen now or later (UNCERTAIN). Such a batch is still resent, because
+the log accepts a session only without gaps.
 """
 
 from __future__ import annotations
@@ -32,38 +31,32 @@ from pyraft_fast.serving.replica.rounds import ReadGroup
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.serving.replica.timing import Tally, Times
 
-SWEEP_SECONDS: Final = 0.05  # how often overdue commands are looked for while any waits
+SWEEP_SECONDS: Final = 0.05  # between checks for overdue commands
 ANSWER_SECONDS: Final = ANSWER_SECONDS_MAX - 4 * SWEEP_SECONDS
 LEADERLESS_SHARE: Final = LEADERLESS_SECONDS_MAX / ANSWER_SECONDS_MAX
 GATHER_SECONDS: Final = 0.05  # an unsendable batch gathers this long before it is closed
-STILL_TURNS_MAX: Final = 2  # without another command, for a batch that could be sent
-GROW_SECONDS_MAX: Final = 0.002  # that a batch may grow behind one that is not taken
+STILL_TURNS_MAX: Final = 2  # turns that a growing batch may go without a new command
+GROW_SECONDS_MAX: Final = 0.002  # how long a batch may grow while consensus is busy
 UNSENT_BATCHES_MAX: Final = PENDING_BATCHES_MAX
 TIMED_ONE_IN: Final = 8  # batches; a power of two
 
 
 def timeout_clock(now: float, serving: bool) -> float:
-    """By which time to judge who waits: without a leader nothing comes of waiting for long.
-
-    An ordinary election is over much sooner.
-    """
+    """The time to compare deadlines with. Without a leader, commands time out earlier."""
     return now if serving else now + (1 - LEADERLESS_SHARE) * ANSWER_SECONDS
 
 
 class ProposalSink(Protocol):
-    """The way down to consensus."""
+    """The part of consensus that accepts batches."""
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
-        """Send one batch; it may be lost, and is then asked for by RESEND or a gap.
-
-        True when it lies where `add` may add to it, until it is taken.
-        """
+        """Send a batch, and return whether `add` can extend it. RESEND or a gap reports a loss."""
 
     def add(self, count: int, payload: bytes) -> bool:
-        """Add commands to the batch that was sent last; False when it is too late or too much."""
+        """Extend the last batch. Returns False if it has been taken or has no room."""
 
     def is_behind(self) -> bool:
-        """Whether something that was sent has not been taken yet."""
+        """Whether consensus has yet to read something that was sent."""
 
 
 class Proposer:
@@ -80,7 +73,7 @@ class Proposer:
         self._sink: Any = None  # ProposalSink; None without consensus
         self.dirty = dirty
         self._resume = resume  # called when `full` has become false again
-        self._arm = arm  # called when somebody begins to wait: `sweep` is wanted then
+        self._arm = arm  # schedules `sweep`
         self.batches_max = PENDING_BATCHES_MAX  # sent and not applied
         self.bytes_max = PENDING_BYTES_MAX  # of these
         self.unsent_max = UNSENT_BATCHES_MAX
@@ -91,13 +84,13 @@ class Proposer:
         self.serial = 0  # of the open batch
         self._unsent: deque[OpenBatch] = deque()
         self._sent: deque[SentBatch] = deque()
-        self._growing: SentBatch | None = None  # the last of it, as long as it may grow
+        self._growing: SentBatch | None = None  # the last sent batch, while it can grow
         self._unsent_bytes = self._sent_bytes = 0
         self._next_number = 1
         self._turn_scheduled = False
         self._seen = 0  # commands in the open batch when it was last left open
         self._still = 0  # turns since then that brought it none
-        self.refused = Tally()  # writes without an answer of the log
+        self.refused = Tally()  # writes that failed without reaching their handler
         self.commits = Times()  # from sending a batch to applying it here; one is timed at a time
         self._timed = 0  # its number
         self._timed_ns = 0  # when it left
@@ -138,10 +131,7 @@ class Proposer:
             self._send_unsent()
 
     def rides_left(self, origin: Origin) -> int:
-        """How many more reads of an origin may ride in the open batch.
-
-        All that ride are answered in one go, however slowly their client reads.
-        """
+        """How many more reads of `origin` may ride. Back-pressure cannot delay their answers."""
         taken = origin.rides if origin.batch_serial == self.serial else 0
         return bounds.batch_reads_max - taken
 
@@ -155,9 +145,9 @@ class Proposer:
         origin.rode()
 
     def write_together(self, origin: Origin, commands: Sequence[tuple[Row, list[str]]]) -> None:
-        """Put commands of `origin`, and the reads between them, into one batch, side by side.
+        """Put writes and reads into one batch, with nothing between them.
 
-        Raises CommandError when they do not fit into one; nothing happened then.
+        Raises CommandError, without any effect, if they do not fit.
         """
         writes = [(row.offset, words) for row, words in commands if row.write]
         try:
@@ -177,7 +167,7 @@ class Proposer:
         self._close_full(batch, batch.commands.nbytes)
 
     def write_ahead(self, words: Sequence[Any], offset: int) -> None:
-        """Put a write in front of all that have not left yet. Its answer is dropped."""
+        """Queue a write ahead of all unsent ones. Its answer is dropped."""
         batch, origin = OpenBatch(self._loop.time()), Origin()
         batch.commands.add(words, offset)
         batch.ops.append(origin)
@@ -188,22 +178,19 @@ class Proposer:
         self._schedule()
 
     def tick(self) -> None:
-        """Propose a batch without commands: its time stamp alone does something."""
+        """Propose an empty batch, whose timestamp expires keys."""
         self._unsent.append(OpenBatch(self._loop.time()))
         self._arm()
         self._schedule()
 
     def propose_queued(self, origin: Origin) -> None:
-        """Put the writes among the reads of `origin` into batches, and the reads around them.
-
-        They were waiting to be answered without the log, and now that may not be.
-        """
+        """Propose the queued writes that we had hoped to answer without the log, in order."""
         reads = origin.withdraw_reads()
         while reads:
             group, row, words = reads[0]
             if row.write:
                 if len(origin.reads) > self.rides_left(origin):
-                    break  # it is looked at again when its client has read what is before it
+                    break  # retried once the client has read the earlier answers
                 batch = self.open
                 try:
                     self.write(origin, words, row.offset)
@@ -221,16 +208,16 @@ class Proposer:
             origin.queue_read(group, row, words)
 
     def _counts_from(self, batch: OpenBatch, origin: Origin, group: ReadGroup) -> None:
-        """What waits in `batch` now waited in `group` before, and is answered in time all the same.
+        """Keep the deadline of a command that moves from `group` to `batch`.
 
-        So is the whole batch: its answers may only be given in order.
+        Answers are given in order, so the whole batch inherits it.
         """
         if group.deadline:
             since = max(group.deadline - ANSWER_SECONDS, origin.counts_from)
             batch.born = min(batch.born, since)
 
     def _first(self, batch: OpenBatch) -> None:
-        """A batch gets its first command."""
+        """Start a batch's timeout, and schedule sending it."""
         batch.born = self._loop.time()
         self._arm()
         self._schedule()
@@ -243,7 +230,7 @@ class Proposer:
             self._loop.call_soon(self._turn_end)
 
     def _turn_end(self) -> None:
-        """Of the event loop: what came in a turn leaves, unless it may grow."""
+        """Send the open batch at the end of a turn, unless it is worth letting it grow."""
         batch = self.open
         self._turn_scheduled = False
         if self._growing is not None and batch.ops and self._joins(batch, self._growing):
@@ -259,10 +246,7 @@ class Proposer:
         self._send_unsent()
 
     def _joins(self, batch: OpenBatch, sent: SentBatch) -> bool:
-        """Add the commands of this turn to the batch that was sent last, if nobody has taken it.
-
-        They wait for no other batch then: whoever takes it takes all that has come by then.
-        """
+        """Add this turn's commands to the last sent batch, if consensus has not taken it yet."""
         count = len(batch.commands)
         if (
             sent.ops is None
@@ -282,11 +266,10 @@ class Proposer:
         return True
 
     def _may_grow(self, batch: OpenBatch) -> bool:
-        """Leave the batch open for a turn: the one before it still lies in the pipe.
+        """Whether to keep the batch open for another turn, while the previous one is in the pipe.
 
-        Only while turns bring more, so nothing waits for a timer or an answer: a batch that goes
-        out later than it could is taken no later, and saves the work of one batch on all nodes.
-        Turns are short where clients are read fast, so a few of them may bring nothing.
+        Consensus could not take it any sooner, and every node saves the work of one batch. We wait
+        only while commands keep arriving. Turns can be very short, so a few empty ones are allowed.
         """
         count = len(batch.ops)
         self._still = 0 if count > self._seen else self._still + 1
@@ -300,9 +283,9 @@ class Proposer:
         )
 
     def _has_room(self, batch: OpenBatch) -> bool:
-        """Whether what is under way leaves room for the commands of `batch`, however many alone.
+        """Whether `batch` can be sent without overflowing the queue of the link to the leader.
 
-        More than the bound would not fit into the queue of a link to the leader.
+        A batch of any size may go when nothing else is in flight.
         """
         under_way = self._sent_bytes
         return (
@@ -320,7 +303,7 @@ class Proposer:
             self.full = True
 
     def _fresh(self) -> OpenBatch:
-        """Put a new batch in the place of the open one; returns the old one."""
+        """Open a new batch, and return the previous one."""
         batch = self.open
         self.open = OpenBatch(0.0)
         self.serial += 1
@@ -339,7 +322,7 @@ class Proposer:
         return batch
 
     def _relieve(self) -> None:
-        """End back-pressure when half of what may wait is gone."""
+        """End back-pressure once the queue is half empty."""
         if (
             self.full
             and len(self._unsent) <= self.unsent_max // 2
@@ -362,19 +345,19 @@ class Proposer:
         self._growing = sent if grows else None
 
     def resend(self) -> None:
-        """Send every unapplied batch again, in order: leader or link changed, or a gap showed."""
-        self._growing = None  # from here on there are two of it, and they must be the same
+        """Resend all unapplied batches in order, after a gap or a change of leader or link."""
+        self._growing = None  # both copies must stay identical
         for batch in self._sent:
             self._sink.propose(self.start, batch.number, batch.count, batch.payload)
 
     def gap_seen(self, applied: int) -> None:
-        """An own batch was skipped because an earlier one is missing; `applied` is the last."""
+        """Resend once after the log skipped a batch. `applied` is the last one that it took."""
         if self._resent_after != applied:
             self._resent_after = applied
             self.resend()
 
     def set_serving(self, serving: bool) -> None:
-        """A leader is known now, or no longer."""
+        """Record whether a leader is known."""
         self.serving = serving
         if serving:
             self._schedule()
@@ -382,7 +365,7 @@ class Proposer:
     # Answers
 
     def applied(self, number: int) -> Ops | None:
-        """The log took batch `number` of this session; returns who is to be answered from it."""
+        """Retire batch `number`, and return the recipients of its answers."""
         if not self._sent:
             check(False, "an applied batch of this session is pending", number)
         batch = self._next_sent()
@@ -403,7 +386,7 @@ class Proposer:
         return batch
 
     def covered(self, number: int) -> None:
-        """A snapshot says that batches up to `number` were applied; their results are not known."""
+        """Retire the batches up to `number`, which a snapshot covers. Their results are lost."""
         self._timed = 0
         error = Uncertain("the write was applied, but its result was lost with a snapshot install")
         while self._sent and self._sent[0].number <= number:
@@ -414,7 +397,7 @@ class Proposer:
             self._schedule()
 
     def new_session(self, start: int, sink: ProposalSink | None) -> None:
-        """Consensus is new: number from 1 again under its start number."""
+        """Start numbering from 1 for a new consensus process."""
         check(not self._sent, "a new session begins with nothing sent", len(self._sent))
         self.start = start
         self._sink = sink
@@ -425,7 +408,7 @@ class Proposer:
         self._schedule()
 
     def drop_session(self, error: RaftException | None = None) -> None:
-        """Consensus died or the node stops: whatever was sent may have happened."""
+        """Fail all sent batches when consensus ends. They may still take effect."""
         error = error or Uncertain(
             "the consensus process ended before the answer; the write may have happened"
         )
@@ -438,7 +421,7 @@ class Proposer:
                 self._refuse(batch.ops, error)
 
     def refuse_unsent(self, error: RaftException) -> None:
-        """Answer everything that never got a number."""
+        """Fail all batches that have no number yet."""
         while self._unsent:
             self._refuse(self._next_unsent().ops, error)
         if self.open.ops:
@@ -446,9 +429,9 @@ class Proposer:
         self._relieve()
 
     def sweep(self, now: float) -> None:
-        """Answer what has waited too long, and whatever lies before it: answers keep their order.
+        """Fail overdue batches, and all earlier ones so that answers stay in order.
 
-        A batch may have waited longer than one before it, by what came into it from the reads.
+        A later batch can be due first if it inherited a deadline (`_counts_from`).
         """
         now = timeout_clock(now, self.serving)
         oldest = now - ANSWER_SECONDS
@@ -468,7 +451,7 @@ class Proposer:
             self._schedule()
 
     def _refuse(self, ops: Ops, error: RaftException) -> None:
-        """Answer everybody in a batch with `error`."""
+        """Answer a batch's writes with `error`, and its reads with TRYAGAIN."""
         self.refused.fail(error, len(ops))
         retry = TryAgain("the read was behind a write without an answer; it was not executed")
         for op in ops:
@@ -477,7 +460,7 @@ class Proposer:
             origin.wake(self.dirty)
 
     def _give_up_sent(self, count: int) -> None:
-        """Answer the first sent batches, which stay in the session."""
+        """Time out the first `count` sent batches. They stay in the session."""
         error = Uncertain(
             "no answer from the cluster in time; the write may have happened or may happen later"
         )
@@ -488,17 +471,17 @@ class Proposer:
 
     @property
     def idle(self) -> bool:
-        """Whether nobody waits for anything here."""
+        """Whether no batch is pending."""
         return not (self._sent or self._unsent or self.open.ops)
 
     @property
     def is_awaited(self) -> bool:
-        """Whether somebody waits for an answer from here; not everybody does who is in a batch."""
+        """Whether any pending batch still has a client waiting."""
         return self.is_awaited_sent or bool(self.open.ops) or any(b.ops for b in self._unsent)
 
     @property
     def is_awaited_sent(self) -> bool:
-        """The same of what was sent."""
+        """Whether any sent batch still has a client waiting."""
         return any(batch.ops for batch in self._sent)
 
     @property
@@ -508,5 +491,5 @@ class Proposer:
 
 
 def up_to_last(late: Iterable[bool]) -> int:
-    """How many there are up to the last one that is true."""
+    """Count the items up to and including the last true one."""
     return max((count for count, is_late in enumerate(late, 1) if is_late), default=0)

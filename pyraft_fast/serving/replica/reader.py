@@ -1,14 +1,11 @@
-"""How reads run, and writes that change nothing, at their place between the writes of their origin.
+"""Runs reads, and writes that change nothing, in order with the other commands of their origin.
 
-A write that would change nothing need not go through the log. A row's `idle` is a read that gives
-the answer of such a write, and NotImplemented where there is something to change. A write that is
-taken for idle waits for a linearizable round as a read does, whatever the level of its origin; then
-it is looked at, and the log would have given it the same answer at that place. If there is
-something to change it becomes a write, with what its origin sent behind it.
+An idle write, one that would change nothing, can skip the log. It waits for a linearizable round
+like a read, and then the row's `idle` function computes its answer. If that returns NotImplemented,
+the write goes through the log after all, along with the commands behind it.
 
-That pays where nearly all writes of a row are idle, for one that is not costs a round and a place
-in the log. So a row has a score: writes are looked at now and then until many in a row were idle,
-then all are taken for idle, and each one that was not takes away what several had earned.
+A wrong guess costs an extra round, so each row keeps a score. We sample its writes until many in a
+row were idle, and then treat all of them as idle. Each wrong guess cancels several right ones.
 """
 
 from __future__ import annotations
@@ -30,12 +27,12 @@ from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.serving.replica.timing import Stopwatch
 from pyraft_fast.worker.gate import still_loading
 
-PATIENCE_SECONDS: Final = 0.1  # of admitted reads that a load holds up
+PATIENCE_SECONDS: Final = 0.1  # how long admitted reads wait for a snapshot to load
 IDLE_SCORE_MAX: Final = 48
-IDLE_SCORE_MIN: Final = 16  # to be taken for idle
-IDLE_FINE: Final = 16  # for a write that would change something
-IDLE_REST: Final = 3  # writes of a row that are not looked at after one that was, below that score
-IDLE_REST_VAIN: Final = 15  # and after one in vain
+IDLE_SCORE_MIN: Final = 16  # from this score on, writes are treated as idle
+IDLE_FINE: Final = 16  # the penalty for a wrong guess
+IDLE_REST: Final = 3  # writes between samples
+IDLE_REST_VAIN: Final = 15  # the same after a sample that was not idle
 
 
 class Reader:
@@ -74,7 +71,7 @@ class Reader:
         return refused
 
     def backdate(self, since: float) -> None:
-        """Commands that were just queued have waited at the gate, which counts to their time."""
+        """Count the time that newly queued commands waited at the gate toward their timeout."""
         batch = self.proposer.open
         batch.born = min(batch.born, since)
         for rounds in (self.read_queue.linearizable, self.read_queue.lease):
@@ -91,7 +88,7 @@ class Reader:
             self.go_on(still_loading())
 
     def go_on(self, error: RaftException | None = None) -> None:
-        """Let the reads run that a load has held up, or answer them with `error`."""
+        """Resume the postponed reads, or fail them with `error`."""
         postponed, self.postponed = self.postponed, []
         refused = ReadGroup("", confirmed=True)  # later reads share their own groups
         refused.error = error
@@ -101,7 +98,7 @@ class Reader:
             origin.wake(self.proposer.dirty)
 
     def read(self, origin: Origin, row: Row, words: list[Any]) -> None:
-        """Put a read where it belongs: into the open batch, into this turn's group, or done."""
+        """Add a read to the open batch or to this turn's group, or run it at once."""
         if self.proposer.may_ride(origin):
             self.proposer.ride(origin, row, words)
         else:
@@ -110,7 +107,7 @@ class Reader:
     def join(
         self, origin: Origin, row: Row, words: list[Any], group: ReadGroup | None
     ) -> ReadGroup:
-        """Let a read wait in its group; `group` is the one that the read before it joined."""
+        """Queue a read. `group` is the previous read's group, if it can be shared."""
         if group is None:
             group = self._group_of(origin.level, origin)
         else:
@@ -120,16 +117,13 @@ class Reader:
 
     def _group_of(self, level: Any, origin: Origin) -> ReadGroup:
         if isinstance(level, Rounds):
-            rounds = level  # of that type where this is compiled, which is quicker
+            rounds = level  # a typed local is faster when compiled
             return rounds.join(origin)
         group: ReadGroup = level.join(origin)
         return group
 
     def run_joined(self, origin: Origin, group: ReadGroup | None) -> ReadGroup | None:
-        """Run reads whose group needs no round, if they are next in order; returns what may go on.
-
-        That is a group which waits for its round; the next read asks anew whether it needs one.
-        """
+        """Run reads that need no round. Returns `group` if the next read can still join it."""
         if group is None or not group.confirmed:
             return group
         if origin.reads and not origin.writing_paused and origin.may_read():
@@ -144,7 +138,7 @@ class Reader:
             return
         host = self.host
         stopwatch = self.stopwatch
-        warm = 0  # reads that come next and had their keys looked up
+        warm = 0  # upcoming reads whose keys are prefetched
         self.reading = True
         stopwatch.start()
         try:
@@ -188,10 +182,7 @@ class Reader:
     # Writes that change nothing
 
     def is_idle(self, origin: Origin, row: Row, words: list[Any]) -> bool:
-        """Whether to take a write for idle, as others of its row were.
-
-        One behind a write that its origin has in the open batch goes with that.
-        """
+        """Guess whether a write is idle. One that follows a write in the open batch never is."""
         if len(words) < row.idle_least or origin.batch_serial == self.proposer.serial:
             return False
         if row.idle is None or (row.idle_if is not None and not row.idle_if(words)):
@@ -207,7 +198,7 @@ class Reader:
     def join_idle(
         self, origin: Origin, row: Row, words: list[Any], group: ReadGroup | None
     ) -> ReadGroup | None:
-        """Let it wait for a round; `group` is what reads of its origin may go on to join."""
+        """Queue an idle write for a linearizable round. Returns the group for the next read."""
         level = self.read_queue.linearizable
         if origin.level is level:
             return self.join(origin, row, words, group)
@@ -215,10 +206,10 @@ class Reader:
         return group
 
     def write_idle(self, origin: Origin, row: Row, words: list[Any]) -> bool:
-        """Take an in-process write for idle; False where it is to be put into a batch.
+        """Try to queue an in-process write as idle. Returns False if it must go into a batch.
 
-        Only of ASCII words, as the log may refuse others. It is not looked at: that could
-        be in the middle of a handler.
+        Only ASCII words qualify, because the log may refuse others. The write is not sampled, since
+        a handler may be running.
         """
         if row.idle is None or row.idle_score < IDLE_SCORE_MIN:
             return False
@@ -233,10 +224,7 @@ class Reader:
         return True
 
     def _answer_idle(self, origin: Origin, group: ReadGroup, row: Row, words: list[Any]) -> bool:
-        """The next read of an origin is such a write, and its round is over.
-
-        False: it is a write now.
-        """
+        """Answer an idle write after its round. Returns False if it needs the log after all."""
         value = group.error
         if value is None:
             value = self._try_idle(row, words)
@@ -250,7 +238,7 @@ class Reader:
         return True
 
     def sample_idle(self, row: Row, words: list[Any]) -> None:
-        """For the score alone, as a read that runs now."""
+        """Check whether a write would be idle now, only to update the score."""
         self.reading = True
         try:
             with self.host.data_lock:
@@ -260,7 +248,7 @@ class Reader:
             self.reading = False
 
     def _try_idle(self, row: Row, words: list[Any]) -> Any:
-        """What a write answers if it changes nothing; NotImplemented if it may. Keeps the score."""
+        """Return an idle write's answer, or NotImplemented. Updates the score."""
         value: Any = NotImplemented
         try:
             if row.idle is not None:

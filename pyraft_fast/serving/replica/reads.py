@@ -1,17 +1,16 @@
-"""The read queue: reads run when this node's data is as current as their level asks.
+"""Holds reads until this node's data are as current as their level requires.
 
-All reads of one turn and level share a group, and a group costs one READ round. A group is
-confirmed when its answer (a read index and the cluster's clock) came back and that index is
-applied. Its reads then run at once where nothing earlier of their origin is unanswered, else as
-soon as that is so.
+The reads of one turn and level form a group, which costs one READ round. The round returns a read
+index and the cluster's clock. The group is confirmed once that index is applied.
 
-Local reads have a group that is confirmed from the start. So have lease reads where this node
-leads, shows its lease in the shared memory and has applied all it covers; the first one asks
-consensus, which shows it from then on. And so have reads with an age, as long as the newest
-confirmed round was asked no longer ago than that: what was acknowledged before it was asked is in
-the data, and data never go back. Else they share a linearizable round. That age is counted by a
-clock of this machine that cannot be set and goes on in suspension; it is read when the read is here
-already, so a process that was stopped in between errs to the safe side.
+Three kinds of reads need no round:
+- Local reads.
+- Lease reads on a leader that has applied everything its lease covers. The first such read asks
+  consensus, which then publishes the lease in shared memory.
+- Reads with a maximum age, if the newest confirmed round was requested within that age.
+
+Age is measured after the read has arrived, by a monotonic clock that counts suspension. So a
+process that was paused errs on the safe side.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ from pyraft_fast.read_level import (
     parse_level,
 )
 from pyraft_fast.serving.replica.origin import Origin
-from pyraft_fast.serving.replica.propose import ANSWER_SECONDS, GATHER_SECONDS
+from pyraft_fast.serving.replica.propose import ANSWER_SECONDS, GATHER_SECONDS, timeout_clock
 from pyraft_fast.serving.replica.rounds import NEVER_NS, ReadGroup, Rounds
 from pyraft_fast.serving.replica.timing import Times
 
@@ -44,34 +43,31 @@ TIMED_ONE_IN: Final = 8  # rounds; a power of two
 
 
 class ReadSink(Protocol):
-    """The way down to consensus."""
+    """The part of consensus that confirms reads."""
 
     def read(self, context: int, by_lease: bool) -> None:
-        """Ask for a read index; READ or READ_FAILED with this context comes back, or nothing.
+        """Request a read index. READ or READ_FAILED comes back with `context`, unless it is lost.
 
-        `by_lease`: a leader that holds a lease may answer without asking others.
+        With `by_lease`, a leader that holds a lease may answer without asking the others.
         """
 
     def lease(self) -> tuple[int, int] | None:
-        """The lease by which reads may run now, if it shows: the cluster clock that goes with it,
-        and until when by the steady clock, in ms. None too where something it covers is not
-        applied yet.
-        """
+        """(cluster clock, steady expiry) in ms, if there is a lease whose entries are applied."""
 
 
 class Level(Protocol):
-    """A level of reads at this node."""
+    """How this node serves one read level."""
 
     @property
     def wanted(self) -> ReadLevel:
-        """What users call it."""
+        """The level that the user chose."""
 
     def join(self, origin: Origin) -> ReadGroup:
         """The group that a read of `origin` at this moment belongs to."""
 
 
 class Local:
-    """Reads of what this node has."""
+    """Reads that use this node's data as they are."""
 
     __slots__ = ("group", "wanted")
 
@@ -80,13 +76,12 @@ class Local:
         self.group = ReadGroup(LOCAL, confirmed=True)
 
     def join(self, origin: Origin) -> ReadGroup:
-        """A group that may always run."""
         self.group.count += 1
         return self.group
 
 
 class AtOnce:
-    """Reads that run without a round while `may` says so, and in one of `rounds` else."""
+    """Reads that skip the round while `may()` is true."""
 
     __slots__ = ("_group", "_may", "_rounds", "wanted")
 
@@ -99,7 +94,6 @@ class AtOnce:
         self._rounds = rounds
 
     def join(self, origin: Origin) -> ReadGroup:
-        """The confirmed group if they may, else the open one of the next round."""
         if self._may():
             self._group.count += 1
             return self._group
@@ -120,18 +114,18 @@ class ReadQueue:
         self._loop = loop
         self._sink = sink
         self._dirty = dirty
-        self._arm = arm  # called when somebody begins to wait: `sweep` is wanted then
+        self._arm = arm  # schedules `sweep`
         self._contexts = 0
         self.round_times = Times()
         self.serving = False
-        self.clock_ms = 0  # the newest cluster clock that goes with what is applied
+        self.clock_ms = 0  # the newest cluster time that matches the applied data
         self.steady_ns: Callable[[], int] = partial(time.clock_gettime_ns, time.CLOCK_BOOTTIME)
         self.fresh_ns = NEVER_NS  # when the newest confirmed round was asked for
         self.linearizable = Rounds(LINEARIZABLE, self._begin)
         self.lease = Rounds(LEASE, self._begin)
         self.local = Local()
         self.aged = ReadGroup(MAX_AGE, confirmed=True)  # reads with an age that need no round
-        self.leased = ReadGroup(LEASE, confirmed=True)  # reads by the lease that shows
+        self.leased = ReadGroup(LEASE, confirmed=True)  # lease reads that need no round
         self._fulfilled = dict.fromkeys(LEVELS, 0)  # reads whose round came back, by level
         self.default = self.level(parse_level(default))
         self._held: list[ReadGroup] = []  # waiting for a leader
@@ -140,7 +134,7 @@ class ReadQueue:
         self._turn_scheduled = False
 
     def level(self, wanted: ReadLevel) -> Level:
-        """The level to read at from now on, for whoever wants this one."""
+        """Return the implementation of a read level."""
         if wanted.name == MAX_AGE:
             is_fresh = partial(self.is_fresh, wanted.age_ms * NS_PER_MS)
             return AtOnce(wanted, is_fresh, self.aged, self.linearizable)
@@ -152,26 +146,24 @@ class ReadQueue:
 
     @property
     def reads(self) -> dict[str, int]:
-        """Reads that were let through, by level."""
+        """The number of confirmed reads, by level."""
         groups = (self.local.group, self.aged, self.leased)
         at_once = {group.level: group.count for group in groups}
         return {level: count + at_once.get(level, 0) for level, count in self._fulfilled.items()}
 
     def reset_stats(self) -> None:
-        """Count from zero again."""
         self.round_times.reset()
         self._fulfilled = dict.fromkeys(LEVELS, 0)
         self.local.group.count = self.aged.count = self.leased.count = 0
 
     def is_fresh(self, age_ns: int) -> bool:
-        """Was the newest confirmed round asked for no longer ago than that?"""
+        """Whether the newest confirmed round was requested at most `age_ns` ago."""
         return self.steady_ns() - self.fresh_ns <= age_ns
 
     def is_leased(self) -> bool:
-        """May a read that is here run by lease? Asked for each, since a lease may end at any time.
+        """Whether a read that has arrived may run under the lease.
 
-        The clock is read last: then the lease was good, and nothing else committed, when it was
-        looked at.
+        The clock is read last. That proves that the lease was valid when we read its commit index.
         """
         shown = self._sink.lease() if self.serving else None
         if shown is None or self.steady_ns() >= shown[1] * NS_PER_MS:
@@ -180,7 +172,7 @@ class ReadQueue:
         return True
 
     def _begin(self, group: ReadGroup) -> None:
-        """An open group gets its first read."""
+        """Start a group's timeout, and schedule its round."""
         group.deadline = self._loop.time() + ANSWER_SECONDS
         self._arm()
         if not self._turn_scheduled:
@@ -203,7 +195,7 @@ class ReadQueue:
         self._sink.read(group.context, group.level == LEASE)
 
     def set_serving(self, serving: bool) -> None:
-        """A leader is known now, or no longer; then rounds under way may never be answered."""
+        """Record whether a leader is known, and start the rounds that waited for one."""
         self.serving = serving
         if serving:
             held, self._held = self._held, []
@@ -212,7 +204,7 @@ class ReadQueue:
             self._turn_end()
 
     def hold(self) -> None:
-        """Consensus is gone: what was asked is asked again when there is a leader."""
+        """Consensus has ended: keep the pending rounds until there is a leader again."""
         self.serving = False
         self._held[:0] = self._asked.values()
         self._asked.clear()
@@ -246,25 +238,25 @@ class ReadQueue:
             self._ask(self._asked.pop(context))
 
     def applied(self, index: int) -> None:
-        """Entries up to `index` are applied: confirm who waited for that."""
+        """Confirm the groups whose read index is at most `index`."""
         behind = self.behind
         while behind and behind[0][0] <= index:
             self._fulfil(heapq.heappop(behind)[2])
 
     def _fulfil(self, group: ReadGroup) -> None:
-        """Its index is applied; only now its clock goes with the data, and the data are fresh."""
+        """Confirm a group. Its clock is valid only now that its index is applied."""
         self.clock_ms = max(self.clock_ms, group.clock_ms)
         self.fresh_ns = max(self.fresh_ns, group.asked_ns)
         self._fulfilled[group.level] += group.count
         group.confirm(self._dirty)
 
     def sweep(self, now: float) -> None:
-        """Answer reads that have waited too long; reads never happen later, so it is certain."""
+        """Fail overdue reads. Unlike writes, they cannot take effect later."""
         # While there is a leader an open group is asked for at the end of the turn.
         late = now if self.serving else now + ANSWER_SECONDS - GATHER_SECONDS
         for level in (self.linearizable, self.lease):
             if level.open.origins and level.open.deadline <= late:
-                self._held.append(level.take())  # who comes now waits from now on
+                self._held.append(level.take())  # later reads get a deadline of their own
         now = timeout_clock(now, self.serving)
         groups = [group for group in self._asked.values() if group.deadline <= now]
         for group in groups:
@@ -281,12 +273,12 @@ class ReadQueue:
             self._refuse(group, error)
 
     def _refuse(self, group: ReadGroup, error: RaftException) -> None:
-        """Let the reads of a group be answered with `error`, each when its turn comes."""
+        """Fail a group's reads, each in its turn."""
         group.error = error
         group.confirm(self._dirty)
 
     def refuse_all(self, error: RaftException) -> None:
-        """The node stops: nobody will be confirmed any more."""
+        """Fail all waiting reads."""
         behind = [item[2] for item in self.behind]
         opened = [self.linearizable.take(), self.lease.take()]
         for group in [*self._asked.values(), *behind, *self._held, *opened]:

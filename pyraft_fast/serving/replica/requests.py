@@ -1,4 +1,4 @@
-"""Questions to the consensus process that wait for its DONE: changes, transfers, status."""
+"""Pending requests to the consensus process: membership changes, transfers and status."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pyraft_fast.serving.replica.propose import ANSWER_SECONDS
 
 
 def error_of(code: str, text: str) -> RaftException:
-    """The error a code word stands for; membership is what is mostly refused with plain ERR."""
+    """Convert an error code to an exception. Plain ERR usually concerns a membership change."""
     for kind in (errors.TryAgain, errors.ClusterDown, errors.Uncertain, errors.Loading):
         if kind.code == code:
             return kind(text)
@@ -21,7 +21,7 @@ def error_of(code: str, text: str) -> RaftException:
 
 
 class Requests:
-    """Open questions by id. Loop thread only."""
+    """Pending requests by id. Loop thread only."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, arm: Callable[[], None]) -> None:
         self._loop = loop
@@ -31,30 +31,30 @@ class Requests:
 
     @property
     def idle(self) -> bool:
-        """Whether no question is open."""
+        """Whether no request is pending."""
         return not self._open
 
     def add(self, future: Future) -> int:
-        """File a question; returns the id to send along."""
+        """Register a request, and return the id to send with it."""
         self._ids += 1
         self._open[self._ids] = (future, self._loop.time() + ANSWER_SECONDS)
         self._arm()
         return self._ids
 
     def done(self, request_id: int, value: Any, code: str, text: str) -> None:
-        """An answer came; one that came too late is ignored."""
+        """Complete a request, unless it has timed out."""
         future, _ = self._open.pop(request_id, (None, 0.0))
         if future is not None:
             future.set(error_of(code, text) if code else value)
 
     def drop(self) -> None:
-        """The consensus process is gone."""
+        """Fail all requests, because the consensus process is gone."""
         dropped, self._open = self._open, {}
         for future, _ in dropped.values():
             future.set(Uncertain("the consensus process ended before it answered"))
 
     def sweep(self, now: float) -> None:
-        """Answer what has waited too long."""
+        """Fail overdue requests."""
         for request_id, (future, deadline) in list(self._open.items()):
             if deadline <= now:
                 del self._open[request_id]

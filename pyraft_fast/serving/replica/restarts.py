@@ -1,4 +1,4 @@
-"""When a consensus process that died is started again, and when that is given up."""
+"""The restart policy for the consensus process."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ DELAYS_SECONDS: Final = (0.0, 0.05, 0.2, 0.5)
 
 
 class Restarts:
-    """Starts again at once, then with growing delays; too many deaths in a row are final."""
+    """Restarts with growing delays, and gives up after too many deaths in a short time."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, start: Callable[[], None]) -> None:
         self._loop = loop
@@ -23,7 +23,7 @@ class Restarts:
         self.total = 0
 
     def ended(self, how: str) -> str | None:
-        """The process ended; returns None when it will be started again, else why not."""
+        """Schedule a restart and return None, or return the reason for giving up."""
         now = self._loop.time()
         self.total += 1
         deaths = self._deaths
@@ -39,6 +39,6 @@ class Restarts:
         return None
 
     def cancel(self) -> None:
-        """The node stops: do not start it again."""
+        """Cancel a scheduled restart."""
         if self._timer is not None:
             self._timer.cancel()

@@ -1,7 +1,7 @@
-"""What part of the cluster a node shows itself as, and which callbacks a change of it calls.
+"""The role that a node reports, and the callbacks for a change of role.
 
-A leader shows as one when it has applied the log up to its own term, not before: what `on_leader`
-finds in the data must not be older than what others have written.
+A node reports itself as leader only after it has applied an entry of its own term. That way
+`on_leader` sees every earlier write.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _EVENTS: Final = {"l": "on_leader", "f": "on_follower", "c": "on_candidate"}
 
 
 def shown(said: RoleFact, before: RoleFact, applied_term: int) -> RoleFact:
-    """What to show after consensus said `said`; `before` is what was shown until now."""
+    """The role to report, given the one from consensus and the one reported so far."""
     if said.role != "leader" or applied_term >= said.term:
         return said
     return said._replace(role="candidate" if before.role == "leader" else before.role)

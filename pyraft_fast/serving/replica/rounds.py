@@ -1,4 +1,4 @@
-"""Groups of reads: what waits together for a round, and is answered after it."""
+"""Groups of reads that share a round of heartbeats."""
 
 from __future__ import annotations
 
@@ -11,15 +11,13 @@ from pyraft_fast.read_level import ReadLevel
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.row import Row, fail
 
-NEVER_NS: Final = -(1 << 62)  # before every age
+NEVER_NS: Final = -(1 << 62)  # older than any maximum age
 
 
 class ReadGroup:
-    """Reads that share a round. They may run once it is `confirmed`, or get `error` for an answer.
+    """Reads that share a round. Once it is `confirmed` they run, or fail with `error`.
 
-    There are `count` of them, and `level` is the name of the level that they are answered at.
-    `asked_ns` is the steady clock before the round was asked for, `clock_ms` the cluster's clock
-    that came back.
+    `asked_ns` is the steady clock before the request, and `clock_ms` the cluster time in the reply.
     """
 
     def __init__(self, level: str, confirmed: bool = False) -> None:
@@ -34,7 +32,7 @@ class ReadGroup:
         self.error: RaftException | None = None
 
     def confirm(self, dirty: list[Origin]) -> None:
-        """Let its reads run, each at its place: their origins become dirty."""
+        """Wake the origins, so that they run these reads."""
         self.confirmed = True
         for origin in self.origins:
             if origin.reads:
@@ -59,7 +57,7 @@ class Barrier(Origin):
 
 
 class Rounds:
-    """Linearizable and lease reads: those of a turn are in the group `open`, and share a round."""
+    """A level whose reads need a round. The reads of one turn share the group `open`."""
 
     def __init__(self, name: str, begin: Callable[[ReadGroup], None]) -> None:
         self.wanted = ReadLevel(name)
@@ -67,7 +65,7 @@ class Rounds:
         self._begin = begin  # called when the open group gets its first read
 
     def join(self, origin: Origin) -> ReadGroup:
-        """The open group."""
+        """Add a read to the open group, and return that group."""
         group = self.open
         origins = group.origins
         if not origins:
@@ -79,6 +77,6 @@ class Rounds:
         return group
 
     def take(self) -> ReadGroup:
-        """Put a new group in the place of the open one; returns the old one."""
+        """Open a new group, and return the previous one."""
         group, self.open = self.open, ReadGroup(self.wanted.name)
         return group

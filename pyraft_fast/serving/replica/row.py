@@ -1,4 +1,4 @@
-"""One command as the serving loop knows it: how many words, which way it takes, what runs."""
+"""A command's entry in the dispatch table: its arity, its route and its handler."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from pyraft_fast.worker.gate import Signature
 logger = logging.getLogger(__name__)
 
 UNLIMITED: Final = sys.maxsize
-NOWHERE: Final = -DATABASES_MAX  # the offset of who works in no database
+NOWHERE: Final = -DATABASES_MAX  # the offset of a client with no database selected
 
 
 def fail(error: RaftException, node: Any, words: Any) -> None:
@@ -26,16 +26,14 @@ def fail(error: RaftException, node: Any, words: Any) -> None:
 
 
 class Row(Signature):
-    """One command: `least` and `most` count words, the name included.
+    """One command.
 
-    At most one of `write`, `read`, `connection` is set; a row with none runs on this node at
-    once. `at_once` marks connection commands that need not wait for the commands before them.
+    At most one of `write`, `read` and `connection` is set. With none, the command runs locally.
+    `at_once` marks connection commands that need not wait for earlier ones. `offset` selects the
+    worker or, if negative, the database (`worker.data.databases`).
 
-    `offset` is the worker's that it is called at, in the log, too; a negative one is of a database
-    (`worker.data.databases`).
-
-    Of a write: `idle` is a read that gives its answer where it changes nothing (see `reader`),
-    and `weigh` says about how much it answers, from `weigh_least` words on.
+    For a write, `idle` gives the answer when nothing would change (see `reader`). `weigh` estimates
+    the reply size of calls with at least `weigh_least` words.
     """
 
     def __init__(
@@ -49,7 +47,7 @@ class Row(Signature):
         super().__init__(name, least, most)
         self.function = function
         self.failures = failures
-        self.tally = Tally()  # of its name, where `Rows` made it
+        self.tally = Tally()  # `Rows` shares it among rows of the same name
         self.offset = 0
         self.connection = self.at_once = False
         self.idle: Callable[[Any, Any], Any] | None = None
@@ -58,9 +56,9 @@ class Row(Signature):
         self.idle_score = self.idle_rest = 0
         self.weigh: Callable[[Any, Any], int] | None = None
         self.weigh_least = 0
-        self.noted: Noted | None = None  # what runs in its place where the guard looks
-        self.whole = self  # the command itself, where this row lets its caller wait for it
-        self.waits_if: Callable[[Any], bool] | None = None  # which words need it, if not all do
+        self.noted: Noted | None = None  # the wrapper for entries that are digested
+        self.whole = self  # for a blocking row, the underlying command
+        self.waits_if: Callable[[Any], bool] | None = None  # which calls block, if not all
 
     def chosen_by(self, words: Any) -> Row:
         """The row that runs these words: XREAD without BLOCK, for example, is a plain read."""
@@ -97,7 +95,7 @@ class Row(Signature):
             logger.warning("handler %r failed", self.name, exc_info=error)
         try:
             text = str(error)
-        except Exception:  # of the user's own class
+        except Exception:  # a user's __str__ may raise
             text = "(no text)"
         told = HandlerError(f"handler {self.name!r} failed: {type(error).__name__}: {text}")
         self.tally.fail(told)

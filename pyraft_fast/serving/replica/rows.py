@@ -1,8 +1,7 @@
-"""The handler tables as the serving loop uses them: one dictionary look-up per command.
+"""Caches the handler tables as rows, so that dispatch costs one dictionary lookup.
 
-A row is what is left of a table entry once its letters are read. Rows are found under the name
-as typed, so a client that always writes `SET` costs no `lower()`; what is remembered is thrown
-away when a worker says that its tables changed, or when too many spellings appear.
+Rows are cached under the name as typed, which saves a `lower()` per command. The caches are cleared
+when a table changes, or when too many spellings appear.
 """
 
 from __future__ import annotations
@@ -32,10 +31,10 @@ from pyraft_fast.worker.weights import weigher_of
 from pyraft_fast.worker.words import int32
 
 SPELLINGS_MAX: Final = 4096
-# These commands came late: a handler of a program by that name goes before them.
+# A program's handler with one of these names takes precedence, for compatibility.
 GIVING_WAY: Final = frozenset({"latency", "monitor", "slowlog"})
 NEED_DATA: Final = frozenset({"psubscribe", "ssubscribe", "subscribe", "watch"})
-OURS: Final = "pyraft_fast."  # modules whose reads need no watching
+OURS: Final = "pyraft_fast."  # handlers in these modules are trusted
 RowT = TypeVar("RowT")
 NameT = TypeVar("NameT")
 
@@ -54,30 +53,29 @@ def connection_rows(commands: Commands, failures: dict[str, int]) -> dict[str, R
 
 
 class Rows:
-    """Rows by worker offset and name, as far as they were looked up.
+    """Cached rows by worker offset and name.
 
-    `known` is the network's way in, where connection commands come first. `logged` is offset 0 for
-    the log: what a name means there is the same on all nodes, whatever their tables say (see
-    `versions`).
+    `known` serves clients, and prefers connection commands. `logged` serves the log at offset 0,
+    where a name must mean the same on every node (see `versions`).
 
-    Negative offsets are those of databases (`worker.data.databases`). There our own commands have
-    rows that work on other keys, and all others have those of offset 0.
+    Negative offsets select databases (`worker.data.databases`). Built-in commands have a row for
+    each database. A program's commands always use offset 0.
     """
 
     def __init__(self, host: Host, versions: Versions, about_connections: Commands) -> None:
         self._host = host
         self._versions = versions
-        self.waits: Any = None  # where callers wait; see `waiting`
+        self.waits: Any = None  # `Waits`
         self.failures: dict[str, int] = {}  # exceptions by handler
         self.stopwatch = Stopwatch()
         self.tallies: dict[str, Tally] = {}  # by handler; they outlive its rows
-        self.unknown = Tally()  # of commands that there are not
+        self.unknown = Tally()  # counts unknown commands
         self._connection = connection_rows(about_connections, self.failures)
         for row in self._connection.values():
             self._count(row, row.name)
         self.known: dict[str, Row] = {}
         self.logged: dict[str, Row] = {}
-        self.noted: dict[str, Noted] = {}  # what stands for these in entries that are digested
+        self.noted: dict[str, Noted] = {}  # wrappers of `logged` for entries that are digested
         self._known: dict[int, dict[str, Row]] = {}
         self._inside: dict[int, dict[str, Row]] = {}  # as `known`, of other databases
         self._logged_inside: dict[tuple[int, str], Row] = {}
@@ -89,20 +87,20 @@ class Rows:
             self._watch(offset)
 
     def select(self, word: str) -> int:
-        """The offset of the database that a word names; raises RaftException where it has none."""
+        """Return the offset of database `word`. Raises RaftException if it is unavailable."""
         databases, number = self._host.store.databases, int32(word)
-        if 0 < number < max(databases.count, self._versions.databases):  # it is soon that of all
+        if 0 < number < max(databases.count, self._versions.databases):  # not agreed on yet
             error = self._versions.need(LEVEL, f"select {number}")
             if error is not None:
                 raise error
         return -databases.find(word)
 
     def known_at(self, offset: int) -> dict[str, Row]:
-        """`known` for who works in the database of this offset: the same object for ever."""
+        """The `known` cache of a database. Callers may keep it; it is never replaced."""
         return self._inside.setdefault(offset, {}) if offset else self.known
 
     def find(self, name: str, offset: int = 0) -> Row | None:
-        """The row for a name in any case; None when no table has it."""
+        """Look up a client's command, ignoring case. Returns None if it is unknown."""
         version = self.version
         low = name.lower()
         row = self._connection.get(low)
@@ -113,19 +111,18 @@ class Rows:
         return row
 
     def reset_stats(self) -> None:
-        """Count calls from zero again."""
         for tally in (*self.tallies.values(), self.unknown):
             tally.reset()
 
     def hidden(self) -> list[str]:
-        """Names of a program's handlers that no client reaches: connections have these commands."""
+        """List the program's handlers that are shadowed by connection commands."""
         entries = (
             (name, self._entry(0, name)) for name in sorted(self._connection.keys() - GIVING_WAY)
         )
         return [name for name, one in entries if one is not None and not is_ours(one.function)]
 
     def find_at(self, offset: int, name: Any) -> Row | None:
-        """The row for a command that is called now at one worker, by a client or in-process."""
+        """Look up a new call in one worker's table."""
         if not isinstance(name, str):
             return None
         known = self._known.get(offset)
@@ -159,7 +156,7 @@ class Rows:
         version = self.version
         row = self.find_at(0, name)
         if row is None or not (row.read or row.write or row.whole is not row):
-            return row  # the command of a node, not of its data
+            return row  # it uses no database
         if offset == NOWHERE:
             return self._refusing(name, nowhere())
         entry = self._entry(0, name)
@@ -181,7 +178,7 @@ class Rows:
         return row
 
     def find_logged(self, offset: int, name: Any) -> Row | None:
-        """The row for a command of the log; None where this node has none."""
+        """Look up a command from the log. Returns None if this node lacks it."""
         if not isinstance(name, str):
             return None
         if offset < 0:
@@ -221,13 +218,12 @@ class Rows:
         return row
 
     def _entry(self, offset: int, name: str) -> table.Row | None:
-        """What the table of a worker says."""
         worker = self._watch(offset)
         found: table.Row | None = None if worker is None else worker.table.resolve(name)
         return found
 
     def _watch(self, offset: int) -> Any:
-        """The worker there, whose changes are heard of from now on."""
+        """Return the worker at `offset`, and subscribe to changes of its table."""
         worker: Any = self._host.worker_map.get(offset)
         if worker is not None and self._watched.get(offset) is not worker:
             self._watched[offset] = worker
@@ -237,7 +233,7 @@ class Rows:
         return worker
 
     def used_anew(self) -> None:
-        """A snapshot begins: note which versions the log has behind it."""
+        """A snapshot begins: start recording which handler versions the log uses after it."""
         self._versions.used.clear()
         self.logged.clear()
         self._logged_inside.clear()
@@ -273,7 +269,7 @@ class Rows:
         return self.waits.begin(whole, words, whole.offset)
 
     def _count(self, row: Row, name: str) -> None:
-        """Let all rows of a handler count together."""
+        """Share one tally among all rows of a handler."""
         row.tally = self.tallies.setdefault(name, row.tally)
 
     def _refusing(self, name: str, error: RaftException) -> Row:
@@ -283,21 +279,21 @@ class Rows:
         return row
 
     def _reading(self, function: Callable[..., Any]) -> Callable[..., Any]:
-        """What runs in place of a read: ours change nothing, and tests hold them to that."""
+        """Wrap a program's read to catch changes to the data. Tests check the built-in ones."""
         if is_ours(function):
             return function
         store = self._host.store
         return Reading(function, store.notes, store.data)
 
     def _writing(self, function: Callable[..., Any]) -> Callable[..., Any]:
-        """What runs in place of a write: ours and those of machines store what can be stored."""
+        """Wrap a program's write to check that its values can be stored."""
         applied = marks_of(function).applied
         if applied is not None and self._host.store.level >= LEVEL:
             return applied
         return function if is_ours(function) else writing(function, self._host.store)
 
     def note(self, name: str, noted: Noted, version: int) -> None:
-        """Keep what stands for a row of the log at offset 0; `version` is from before that."""
+        """Cache the digesting wrapper of a row that was looked up at `version`."""
         self._cache(self.noted, name, noted, version)
 
     def _cache(self, known: dict[NameT, RowT], name: NameT, row: RowT, version: int) -> None:
@@ -309,7 +305,7 @@ class Rows:
             self._changed()
 
     def agreed(self) -> None:
-        """Of Store: from here on commands may mean something else."""
+        """A new agreement is in force, so names may refer to different handlers."""
         self._changed()
         self._versions.agreed()
 
@@ -326,12 +322,12 @@ class Rows:
 
 
 def is_ours(function: Callable[..., Any]) -> bool:
-    """Whether a handler is of this package, and not of a program."""
+    """Whether a handler is built in."""
     return str(getattr(function, "__module__", "")).startswith(OURS)
 
 
 def nowhere() -> CommandError:
-    """The error for commands behind a SELECT that was refused."""
+    """The error for commands that follow a refused SELECT."""
     return CommandError(
         "the last SELECT was refused, so this was not executed: it may not be meant for database "
         "0; SELECT one first"

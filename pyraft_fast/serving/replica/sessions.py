@@ -1,9 +1,9 @@
-"""Which batches of which serving process the log has taken: exactly-once for batches.
+"""Applies each batch exactly once.
 
-Every serving process has a session, named by the node's incarnation (origin) and a start number
-that grows; its batches are numbered from 1. An entry takes effect iff it continues its session
-without a gap, or begins a newer one. The rule reads nothing but the log, so every node skips the
-same entries, and a node may re-send its unapplied batches in order as often as it likes.
+Every serving process has a session, named by the node's incarnation (origin) and a growing start
+number. Its batches are numbered from 1. An entry takes effect only if it continues its session
+without a gap, or begins a newer one. This depends on the log alone, so every node skips the same
+entries, and resending is always safe.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class Sessions:
         self._removed: frozenset[int] = frozenset()
 
     def judge(self, origin: int, start: int, batch: int) -> int:
-        """Say what an entry is, and count it in when it is FRESH. Origin 0 has no session."""
+        """Classify an entry, and record it if it is FRESH. Origin 0 has no session."""
         if origin == 0:
             return FRESH
         if origin in self._removed:
@@ -46,21 +46,21 @@ class Sessions:
         return STALE
 
     def last(self, origin: int, start: int) -> int:
-        """The last batch applied of this very session (0: none)."""
+        """The number of a session's last applied batch, or 0."""
         known_start, last = self._known.get(origin, (-1, 0))
         return last if start == known_start else 0
 
     def bar(self, removed: Iterable[int]) -> None:
-        """From now on nothing of these incarnations takes effect: they were removed."""
+        """Reject all further entries from removed incarnations."""
         self._removed = frozenset(removed)
 
     def keep(self, incarnations: Iterable[int]) -> None:
-        """Forget the sessions of who is no member."""
+        """Forget the sessions of all other incarnations."""
         stay = set(incarnations)
         self._known = {origin: pair for origin, pair in self._known.items() if origin in stay}
 
     def replace(self, known: Mapping[int, tuple[int, int]]) -> None:
-        """Take over the sessions of a snapshot."""
+        """Restore the sessions from a snapshot."""
         self._known = {origin: (pair[0], pair[1]) for origin, pair in known.items()}
 
     def copy(self) -> dict[int, tuple[int, int]]:

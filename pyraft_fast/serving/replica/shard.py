@@ -1,9 +1,7 @@
-"""One shard as this node has it: the link to consensus, the log as it is applied, and the data.
+"""This node's replica of one Raft group: the link to consensus, the applied log and the data.
 
-It decides what a turn does: take records from the ring for a bounded time, apply them, let the
-answers out; and what happens when consensus says something or is gone. A consensus process that
-dies is started again at once; the data stays. It knows nothing of sockets: its `Owner` has the
-clients.
+Each turn applies records from the ring for a bounded time, then releases the answers. If the
+consensus process dies, it is restarted and the data are kept. Clients belong to the `Owner`.
 """
 
 from __future__ import annotations
@@ -55,7 +53,7 @@ from pyraft_fast.worker.records import Commands
 
 logger = logging.getLogger(__name__)
 
-SLICE_SECONDS: Final = 0.01  # of applying, before sockets are looked at again
+SLICE_SECONDS: Final = 0.01  # of applying, before sockets are polled again
 CHORE_PAUSE_SECONDS: Final = 0.005  # between steps, about as long as one takes
 TAKE_BYTES: Final = MIB // 4
 RECENT_MAX: Final = 50
@@ -80,7 +78,7 @@ class Owner(Protocol):
 
 
 class Shard(VersionOwner):
-    """Loop thread only, but for plain reads of facts."""
+    """Loop thread only. Other threads may read its attributes."""
 
     def __init__(
         self,
@@ -130,7 +128,7 @@ class Shard(VersionOwner):
         self.requests = Requests(loop, self.arm)
         self.restarts = Restarts(loop, self._start_consensus)
         self.recent: deque[tuple[float, str]] = deque(maxlen=RECENT_MAX)  # (epoch, what happened)
-        self._named: list[str] = []  # members, as they were noted last
+        self._named: list[str] = []  # the members last recorded in `recent`
         self.consensus: Consensus | None = None
         self.role = self._said = NO_ROLE
         self.cluster = 0
@@ -151,7 +149,7 @@ class Shard(VersionOwner):
     def begin(self) -> None:
         """Start consensus; `open` is called when it is ready and the data is loaded."""
         with self.host.data_lock:
-            self.host.store.clear()  # the log and its snapshots alone say what the data is
+            self.host.store.clear()  # only the log and snapshots define the data
             self._replaced()
         self.versions.look()
         # Handlers of extra workers run in their own threads, and may leave chores.
@@ -170,7 +168,7 @@ class Shard(VersionOwner):
             self.fail(f"the consensus process cannot be started: {error}", 1)
 
     def _heard(self, nid: str, note: bytes) -> None:
-        """A note of another node's serving side."""
+        """Route a note from another node's serving process."""
         if not (self.versions.heard(nid, note) or self.census.heard(nid, note)):
             self.guard.heard(nid, note)
 
@@ -185,12 +183,12 @@ class Shard(VersionOwner):
             self.consensus.digests(nid, note)
 
     def fetch(self, index: int) -> None:
-        """This program cannot run entry `index`: go on behind data of other nodes that hold it."""
+        """Fetch a snapshot from another node, because this program cannot run entry `index`."""
         if self._said.role == "leader":
             self.ask(Future(("transfer",)), Request("transfer", [""]))
         if self.consensus is not None:
             self.consensus.fetch(index)
-        self._drain_soon()  # what comes is passed over from now on
+        self._drain_soon()  # entries are skipped until it arrives
 
     def _ready(self, ready: Ready) -> None:
         self.cluster = ready.cluster
@@ -207,7 +205,7 @@ class Shard(VersionOwner):
             loaded()
 
     def _loaded(self, consensus: Consensus | None) -> None:
-        """This side has what `consensus` said it should load: ask for the log from there."""
+        """The snapshot, if any, is loaded: ask `consensus` for the log after it."""
         if consensus is not None and consensus is self.consensus:
             consensus.applied(self.applier.index)
         self._drain_soon()
@@ -215,15 +213,13 @@ class Shard(VersionOwner):
             self.callbacks.tell("on_start")
             self._owner.open()
 
-    # What consensus says
+    # Messages to and from consensus
 
     def read(self, context: int, by_lease: bool) -> None:
-        """Of ReadSink."""
         if self.consensus is not None:
             self.consensus.read(context, by_lease)
 
     def lease(self) -> tuple[int, int] | None:
-        """Of ReadSink."""
         shown = None if self.consensus is None else self.consensus.lease()
         return shown[1:] if shown is not None and shown[0] == self.applier.index else None
 
@@ -254,11 +250,11 @@ class Shard(VersionOwner):
         if now.serving and not before.serving:
             self.callbacks.tell("on_ready")
         if before.serving and not now.serving:
-            self.host.store.changes.tracking.forget()  # what others write does not come here
+            self.host.store.changes.tracking.forget()  # we no longer see other nodes' writes
         self.settle_soon()
 
     def update_serving(self) -> None:
-        """Serve, if a leader is known and the time."""
+        """Serve if both the leader and the cluster's time are known."""
         is_settled = self.clocks.is_settled and not self.versions.machines.is_switching
         self.read_queue.set_serving(self.role.serving and is_settled)
         self._let_write()
@@ -275,9 +271,9 @@ class Shard(VersionOwner):
         self.ask(future, Request("status"))
 
     def _let_write(self) -> None:
-        """Let writes leave, if this node will be able to answer them.
+        """Allow proposals if this node will be able to answer them.
 
-        A program with commands of its own knows that only when it has caught up with the log.
+        A program with its own commands knows that only after it has caught up with the log.
         """
         serving = self.role.serving and self.clocks.is_settled
         if serving and not self.is_current and self._is_whole and not self.is_stopping:
@@ -305,11 +301,11 @@ class Shard(VersionOwner):
         self.read_queue.ask_again()
 
     def note(self, text: str) -> None:
-        """Keep what happened, for who looks at this node. It names no keys and no values."""
+        """Record an event for the status page. `text` must not contain keys or values."""
         self.recent.append((time.time(), text))
 
     def fail(self, text: str, status: int) -> None:
-        """The node cannot go on; said once."""
+        """Stop the node with an error. Only the first call counts."""
         if self._fatal is not None or self.is_stopping:
             return
         self._fatal = (status, text)
@@ -320,7 +316,7 @@ class Shard(VersionOwner):
             self.host.fail(text, status)
 
     def _ended(self, how: str) -> None:
-        """The consensus process is gone. What it committed is applied, the rest is unknown."""
+        """The consensus process is gone. Apply what it committed, fail the rest, and restart it."""
         consensus, self.consensus = self.consensus, None
         if consensus is None:
             return
@@ -374,17 +370,14 @@ class Shard(VersionOwner):
         return self._loading is not None or self.standstill.is_inside_entry
 
     def write_ahead(self, words: list[Any]) -> None:
-        """Put a command of the system's own into the log, in front of all that has not left yet.
-
-        Clients may have written before this node led, and what they wrote means what is agreed.
-        """
+        """Propose a system command ahead of all unsent writes, whose meaning may depend on it."""
         self.proposer.write_ahead(words, SYSTEM_OFFSET)
 
     # Applying
 
     @property
     def _is_whole(self) -> bool:
-        """Whether the data are those of an entry, so that one may go on from there."""
+        """Whether the data are complete and correct as of some entry."""
         return self._loading is None and self._fatal is None and not self.guard.halted
 
     def is_ending(self) -> bool:
@@ -393,15 +386,15 @@ class Shard(VersionOwner):
 
     @property
     def _is_blocked(self) -> bool:
-        """Whether the log has, or may have next, what this program cannot run.
+        """Whether the log contains, or may soon contain, commands that this program cannot run.
 
-        What clients write here might take effect elsewhere, and nobody could tell them the result.
-        A leader says in the log that such commands are refused, before anything that it takes.
+        A write could then take effect elsewhere without an answer here. A leader is exempt: it
+        disables such commands through the log before it accepts any write.
         """
         return bool(self.standstill or (self.versions.foreign and self.role.role != "leader"))
 
     def update_loading(self) -> None:
-        """Keep clients waiting as long as that is so."""
+        """Hold clients while the shard is blocked or incomplete, and resume them afterwards."""
         if self._is_blocked or not self._is_whole:
             self.reader.begin_load(self.loop.time())
             self.arm()
@@ -412,19 +405,19 @@ class Shard(VersionOwner):
         self._let_write()
 
     def go_on(self) -> None:
-        """The standstill is over."""
+        """Resume after a standstill."""
         self.update_loading()
         self.drain()
 
     def _pass_over(self, record: Any) -> None:
-        """While data of other nodes are on their way: nothing else is of use."""
+        """Skip log entries while a snapshot is being fetched."""
         if _entry.header(record).kind not in LOGGED:
             self.applier.record(record)
 
     def drain(self) -> None:
         """Take and apply records for at most a time slice, then answer."""
         if not self._is_whole or (self.standstill and not self.standstill.is_fetching):
-            return  # a snapshot that is being loaded ends with another drain, a standstill too
+            return  # `drain` is called again after the load or standstill
         until = time.monotonic() + SLICE_SECONDS
         try:
             while self.consensus is not None and self._drain_some(self.consensus):
@@ -439,16 +432,16 @@ class Shard(VersionOwner):
             self._show_role()
         self.settle()
         self.expiry.applied()
-        if self._is_whole and not self.is_stopping:  # nobody would wait for its end
+        if self._is_whole and not self.is_stopping:  # a stop would kill the writer
             self.saving.write_if_due()
 
     def drain_to_removal(self) -> bool:
-        """Apply all there will be; whether it ends with this node's removal, or goes beyond."""
+        """Apply the remaining records, and return whether they include this node's removal."""
         self.apply_remaining()
         return self.applier.incarnation in self.applier.members.removed
 
     def _drain_some(self, consensus: Consensus) -> bool:
-        """Apply what one look at the ring yields; False when there is nothing more."""
+        """Apply one portion of the ring. Returns False if nothing more can be applied."""
         taken = self._taken
         if not taken:
             taken.extend(consensus.take(TAKE_BYTES))
@@ -464,13 +457,13 @@ class Shard(VersionOwner):
             if applier.snapshot_wanted is not None:
                 path, applier.snapshot_wanted = applier.snapshot_wanted[0], None
                 self._load(path, partial(self._loaded, consensus))
-                take = applier.record  # a short one is in already, and ends a standstill
-        if not taken:  # also while it is loading: nothing may come behind a snapshot for long
+                take = applier.record  # a small snapshot has already ended the standstill
+        if not taken:  # even during a load: the next record may be a long time coming
             consensus.release()
         return self._loading is None and not consensus.sleep()
 
     def _apply_watched(self, record: Any, take: Callable[[Any], None]) -> None:
-        """Take a record, and let those try again who wait for a key that it touched."""
+        """Apply a record, and wake the callers that wait for a key that it touched."""
         self._owner.waits.look()
         try:
             take(record)
@@ -479,10 +472,7 @@ class Shard(VersionOwner):
         self._owner.waits.touched(hits)
 
     def _drain_rest(self, consensus: Consensus) -> None:
-        """Apply what a dead consensus process left in the ring: it is committed.
-
-        What this program cannot run comes again from the log, with all behind it.
-        """
+        """Apply the committed records left in the ring. Any that we cannot run stay in the log."""
         if self.standstill and not self.standstill.is_fetching:
             return
         try:
@@ -492,7 +482,7 @@ class Shard(VersionOwner):
             self._apply_failed(error)
 
     def _apply_failed(self, error: Exception) -> None:
-        """An entry cannot be applied: going on would leave this node with other data."""
+        """Stand still before an entry that this program cannot run. Other errors are fatal."""
         index = self.applier.index
         if isinstance(error, Unable):
             self.applier.index = error.index - 1
@@ -505,7 +495,7 @@ class Shard(VersionOwner):
             self.fail(f"applying the log failed behind entry {index}: {error!r}", 1)
 
     def settle(self) -> None:
-        """Write out what was answered; connections may go on with what they held."""
+        """Send the answers, and let connections resume their held commands."""
         settle_all(self.dirty)
         attends = self._owner.is_attended()
         if attends != self._attends and self.consensus is not None:
@@ -515,7 +505,7 @@ class Shard(VersionOwner):
     # Snapshots
 
     def _load(self, path: str, then: Callable[[], None]) -> None:
-        """Load a snapshot in slices; `then` is called when it is in."""
+        """Load a snapshot in slices, then call `then`."""
         self.saving.writer.measure(path)
         self._owner.entries_skipped()
         self._set_current(False)
@@ -535,7 +525,7 @@ class Shard(VersionOwner):
                 if time.monotonic() > until:
                     self.loop.call_soon(self._load_step)
                     return
-        except Exception as error:  # whatever it is: half a snapshot is no state to serve
+        except Exception as error:  # half a snapshot must never be served
             self.fail(f"snapshot cannot be loaded: {error or error!r}", 1)
             return
         self._loading = self._after_load = None
@@ -549,7 +539,7 @@ class Shard(VersionOwner):
         then()
 
     def _replaced(self) -> None:
-        """The data are others than before."""
+        """Notify observers that the data were replaced."""
         self.host.store.changes.on_replaced()
         self.host.store.databases.users.look()
 
@@ -579,14 +569,13 @@ class Shard(VersionOwner):
         if self.is_stopping:
             future.set(TryAgain("the node stops; nothing was done"))
         elif self.consensus is None:
-            future.set(ClusterDown("the consensus process is not there; nothing was done"))
+            future.set(ClusterDown("the consensus process is not running; nothing was done"))
         else:
             self.consensus.request(self.requests.add(future), request)
 
     # Time
 
     def second_passed(self) -> None:
-        """About every second."""
         self.guard.tick()
         self.memory.second_passed()
         self.versions.tick()
@@ -598,7 +587,7 @@ class Shard(VersionOwner):
                 self._chores_soon()
 
     def arm(self) -> None:
-        """Somebody waits: look for what is overdue from now on."""
+        """Schedule a check for overdue commands."""
         if self._sweeping is None:
             self._sweeping = self.loop.call_later(SWEEP_SECONDS, self._sweep)
 
@@ -618,7 +607,7 @@ class Shard(VersionOwner):
 
     @property
     def can_answer(self) -> bool:
-        """Whether what is under way can still come to an end."""
+        """Whether commands in flight can still complete."""
         return self.consensus is not None and self._fatal is None and not self.guard.halted
 
     def refuse_unsent(self, error: RaftException) -> None:
@@ -629,14 +618,14 @@ class Shard(VersionOwner):
         self._owner.resume()
 
     def apply_remaining(self) -> None:
-        """Apply what is left in the ring: nothing more comes."""
+        """Apply and answer everything left in the ring."""
         if self.consensus is not None and self._is_whole:
             self._drain_rest(self.consensus)
             self.guard.turn()
             self.settle()
 
     def write_last(self, then: Callable[[], None]) -> None:
-        """Leave nothing of the program's own commands to be run again by its next version."""
+        """Write a last snapshot if needed, so that a newer program replays no old commands."""
         is_needed = bool(self.versions.used) and self._is_whole and not self.standstill
         self.writes_last = is_needed and self.consensus is not None
         if not self.writes_last:
@@ -653,7 +642,7 @@ class Shard(VersionOwner):
         then()
 
     def drop_consensus(self) -> None:
-        """End it, and answer whoever waits for something that only consensus could bring."""
+        """Kill consensus, and fail everything that depends on it."""
         self.standstill.end()
         self.versions.lead(False, False)
         self.memory.stop()

@@ -1,9 +1,8 @@
-"""How often commands are called, how long their handlers run, and which run for too long.
+"""Counts commands, times their handlers, and detects slow ones.
 
-Calls are counted one by one. Clocks are dear beside a short handler, so exact times are a sample:
-the first runs of each command and then every 64th, which counts for 64. For the others the kernel's
-last tick is read, which shows who takes too long to within some milliseconds. A limit that is
-shorter than that has every run timed.
+Reading the clock is expensive next to a short handler. So we time the first runs of each command
+exactly, and then every 64th, with a weight of 64. Other runs use the kernel's coarse clock, which
+is good to a few milliseconds. If the slow threshold is lower than that, every run is timed.
 """
 
 from __future__ import annotations
@@ -14,28 +13,27 @@ from typing import Any, Final
 from pyraft_fast._system import monotonic_ns, tick_ns
 from pyraft_fast.errors import RaftException
 
-ALL_TIMED: Final = 64  # runs of a command from its first on
-ONE_IN: Final = 64  # later ones
+ALL_TIMED: Final = 64  # the first runs of a command
+ONE_IN: Final = 64  # the sampling rate after those
 NEVER_NS: Final = 1 << 62
-TICK_NS: Final = 10_000_000  # the longest that a kernel has
-CODES_MAX: Final = 128  # of errors: programs make their own
-STEPS: Final = 4  # of a class of times, per power of two
+TICK_NS: Final = 10_000_000  # the longest kernel tick
+CODES_MAX: Final = 128  # distinct error codes; programs can invent their own
+STEPS: Final = 4  # buckets per power of two
 
 
 class Times:
-    """How long something took: a count for each class, which is a fourth to a seventh wide."""
+    """A histogram of durations. Each bucket is 14 to 25 % wide."""
 
     def __init__(self) -> None:
         self.reset()
 
     def reset(self) -> None:
-        """Begin anew."""
         self.counts: dict[int, int] = {}
         self.count = 0
         self.sum_ns = 0
 
     def add(self, took_ns: int, weight: int) -> None:
-        """It took so long, and stands for so many."""
+        """Record a sample that stands for `weight` runs."""
         power = 0
         while took_ns >> power >= 8:
             power += 1
@@ -45,7 +43,7 @@ class Times:
         self.sum_ns += took_ns * weight
 
     def ends(self) -> list[tuple[int, int]]:
-        """The end of each class that has some, in ns, and how many took no longer."""
+        """List the upper bound in ns and the cumulative count of each non-empty bucket."""
         total, found = 0, []
         for which, count in sorted(self.counts.copy().items()):
             total += count
@@ -54,35 +52,34 @@ class Times:
         return found
 
     def share_ns(self, share: float) -> int:
-        """The time that this share of all did not pass; 0 where there were none."""
+        """Return a quantile, or 0 if there are no samples."""
         ends = self.ends()
         return next((end for end, total in ends if total >= share * ends[-1][1]), 0)
 
 
 class Tally:
-    """What became of the calls of one command at this node."""
+    """This node's statistics for one command."""
 
     def __init__(self) -> None:
         self.times = Times()
         self.reset()
 
     def reset(self) -> None:
-        """Count from zero again."""
         self.calls = 0
         self.failed = 0  # answered with an error by the handler, or in its place
         self.missed = 0  # answered with nil
-        self.refused = 0  # before there was a handler to run
-        self.errors: dict[str, int] = {}  # all of these, by code
-        self.rest = 0  # runs of the handler, for the log too, until one is timed
+        self.refused = 0  # rejected before the handler ran
+        self.errors: dict[str, int] = {}  # failed and refused calls, by error code
+        self.rest = 0  # handler runs until the next sample
         self.times.reset()
 
     def fail(self, error: RaftException, count: int = 1) -> None:
-        """So many calls were answered with an error."""
+        """Count calls that were answered with an error."""
         self.failed += count
         self._note(error, count)
 
     def refuse(self, error: RaftException) -> None:
-        """A call was not even tried."""
+        """Count a call that was rejected."""
         self.refused += 1
         self._note(error, 1)
 
@@ -98,8 +95,8 @@ Slow = Callable[[int, Any, Any], None]
 class Stopwatch:
     """Times handlers. Loop thread only.
 
-    `start` is called before handlers run one after the other. Who runs one looks at the clocks, in
-    the loop where that costs least, and calls `end` only where they have something to tell:
+    Call `start` before a series of handlers. Hot loops read the clocks inline, and call `end` only
+    if there is something to record:
 
         began = monotonic_ns() if tally.rest == 0 or stopwatch.is_exact else 0
         tally.rest -= 1
@@ -116,16 +113,16 @@ class Stopwatch:
         self.since = 0  # the last tick that was seen
 
     def report(self, slow_ns: int, on_slow: Slow) -> None:
-        """From now on tell of each run that took so long: how long, its words, and who waits."""
+        """Call `on_slow(took_ns, words, origin)` for each run of at least `slow_ns`."""
         self.slow_ns, self.on_slow = slow_ns, on_slow
         self.is_exact = slow_ns < TICK_NS
 
     def start(self) -> None:
-        """Handlers run from now on."""
+        """Call before running a series of handlers."""
         self.since = tick_ns()
 
     def run(self, row: Any, subject: Any, words: Any, origin: Any) -> Any:
-        """Run one handler by itself, as they do it in the loops."""
+        """Run and time a single handler."""
         tally: Tally = row.tally
         self.start()
         began = monotonic_ns() if tally.rest == 0 or self.is_exact else 0
@@ -135,16 +132,13 @@ class Stopwatch:
         return value
 
     def end(self, tally: Tally, began: int, now: int, words: Any, origin: Any) -> None:
-        """A handler has ended at the tick `now`; `origin` waits for the answer, if it does so here.
-
-        `began` is its exact beginning, or 0 where this run is not timed.
-        """
+        """Record a run that ended at tick `now`. `began` is its exact start, or 0 if not timed."""
         took = now - self.since
         self.since = now
         if began:
             took = monotonic_ns() - began
             is_one_of_many = tally.times.count >= ALL_TIMED
-            if tally.rest < 0:  # its turn had come, whatever limit there is
+            if tally.rest < 0:  # this was a scheduled sample
                 tally.rest = ONE_IN - 1 if is_one_of_many else 0
             tally.times.add(took, ONE_IN if is_one_of_many and not self.is_exact else 1)
         if took >= self.slow_ns and self.on_slow is not None:

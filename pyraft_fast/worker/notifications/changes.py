@@ -1,8 +1,7 @@
-"""Who on this node is told of what commands change: listeners to events, and clients that cache.
+"""Observes commands for keyspace notifications, client caches and eviction.
 
-Handlers of writes run as they are until somebody asks. From then on others stand in their place,
-which look at what they do to their keys. When that changes, whoever keeps handlers is told to get
-them anew.
+Handlers run unwrapped until one of these features is in use. `on_switch` tells the dispatcher when
+it must fetch its handlers again.
 """
 
 from __future__ import annotations
@@ -19,55 +18,55 @@ from pyraft_fast.worker.words import Handler, Words
 if TYPE_CHECKING:
     from pyraft_fast.worker.data.store import Key
 
-# They use no key, they only look at it or remove it. No record says so: STRLEN does use its key.
+# These do not count as an access for eviction. Command records cannot tell: STRLEN does count.
 LOOKING: Final = frozenset(
     {"del", "exists", "expiretime", "memory", "object", "pexpiretime", "pttl", "raft.evict", "ttl"}
     | {"type", "unlink"}
 )
 ONE_KEY: Final = Keys(1, 1, 1)
-TICKS_PER_SECOND: Final = {"lru": 10.0, "lfu": 1 / 60}  # of the clock by which uses are known
-# They run others, which are observed.
+TICKS_PER_SECOND: Final = {"lru": 10.0, "lfu": 1 / 60}  # resolution of the access clock
+# The commands inside these are observed instead.
 CARRYING: Final = frozenset({"raft.once"})
 
 
 class Changes:
-    """Those of one node. Loop thread only."""
+    """The observers of one node. Loop thread only."""
 
     def __init__(self, channels: Channels) -> None:
         self.events = Events(channels)
-        self.tracking: Any = None  # clients that cache; see serving.tracking
-        self.on_switch: Callable[[], None] = lambda: None  # what `observed` returns is another
-        self.on_expired: dict[str, Callable[[Key], None]] = {}  # in a store with that name
-        self.on_replaced: Callable[[], None] = lambda: None  # the data are others than before
+        self.tracking: Any = None  # `serving.clients.tracking.Tracking`
+        self.on_switch: Callable[[], None] = lambda: None
+        self.on_expired: dict[str, Callable[[Key], None]] = {}  # by name of the store
+        self.on_replaced: Callable[[], None] = lambda: None  # all data were replaced
         self.share: Callable[[dict[str, str]], Any] | None = None  # see `shared_settings`
-        self.is_heard = False  # somebody may hear events
-        self.evicted = 0  # keys that went for want of memory, since this node started
-        self._uses: Uses | None = None  # that are noted
+        self.is_heard = False  # keyspace events have subscribers
+        self.evicted = 0  # keys evicted since this node started
+        self._uses: Uses | None = None  # access statistics for eviction
         channels.on_events = self.switched
         self._is_noting = False
 
     def switched(self) -> None:
-        """Somebody begins to ask, or nobody asks any more."""
+        """Rewrap the handlers after the first observer came or the last one left."""
         self.is_heard = self.events.is_heard
         self.on_switch()
 
     def choose_events(self, letters: str) -> None:
-        """Tell of these classes of events from now on."""
+        """Apply the setting `notify-keyspace-events`."""
         self.events.choose(letters)
         self.switched()
 
     def note_uses(self, uses: Uses | None) -> None:
-        """Note from now on which keys are used, or no longer."""
+        """Record key accesses in `uses`, or stop if it is None."""
         self._uses = uses
         self.on_switch()
 
     def count_uses(self, key: Key) -> int | None:
-        """About how often a key was used, on the scale of Redis; None where nobody counts."""
+        """A key's access frequency on Redis' scale, or None without an LFU policy."""
         uses = self._uses
         return uses.worth(key) if uses is not None and uses.counts else None
 
     def idle_seconds(self, key: Key) -> int:
-        """For how long a key was not used, as far as that is known."""
+        """Seconds since a key was last used, or 0 without an LRU policy."""
         uses = self._uses
         if uses is None or uses.counts:
             return 0
@@ -76,28 +75,28 @@ class Changes:
     def _using(self, name: str, function: Handler) -> Handler:
         if self._uses is None or name in LOOKING:
             return function
-        keys = OURS[name].keys if name in OURS else ONE_KEY  # of a program's command the first word
+        keys = OURS[name].keys if name in OURS else ONE_KEY  # a guess for a program's commands
         return Using(function, self._uses, None if keys == ONE_KEY else keys.of)
 
     def observed(self, name: str, function: Handler) -> Handler:
-        """What runs in place of the handler of a write of the log."""
+        """Wrap the handler of a logged write for all active observers."""
         if name in CARRYING:
             return function
         function = self._using(name, self.telling(name, function))
         return self._noting(name, function) if self._is_tracked else function
 
     def telling(self, name: str, function: Handler) -> Handler:
-        """The same for a command inside another one, such as a script."""
+        """Wrap a write for keyspace events only, as needed inside a script."""
         return self.events.telling(name, function) if self.is_heard else function
 
     def observed_read(self, name: str, function: Handler) -> Handler:
-        """What runs in place of the handler of a read."""
+        """Wrap the handler of a read for all active observers."""
         if self.is_heard:
             function = self.events.telling_misses(name, function)
         return self._using(name, function)
 
     def expired(self, key: Key, database: int | str) -> None:
-        """A key was removed because it was due."""
+        """Report that a key has expired."""
         if isinstance(database, str):
             told = self.on_expired.get(database)
             if told is not None:

@@ -1,7 +1,7 @@
-"""Who listens on this node, and to what. None of it is data: it is in no snapshot.
+"""The subscriptions on this node. They are not replicated, and are not part of snapshots.
 
-Messages come with the log, so every node hands them out at the same place between the writes. What
-a message costs depends on those who hear it and on the patterns, not on who else is connected.
+Messages travel in the log, so every node delivers them in the same order relative to writes. A
+message's cost depends only on its recipients and on the number of patterns.
 """
 
 from __future__ import annotations
@@ -17,38 +17,38 @@ from pyraft_fast.limits import HELD_MESSAGES_MAX, PATTERN_LOOKS_MAX
 from pyraft_fast.protocol.replies import Push
 from pyraft_fast.worker.words import raw
 
-NAMED, PATTERN, SHARDED = KINDS = "", "p", "s"  # what stands before `subscribe` and `message`
-EVENTS: Final = "__key"  # how the channels of keyspace notifications begin; see `events`
+NAMED, PATTERN, SHARDED = KINDS = "", "p", "s"  # prefixes of `subscribe` and `message`
+EVENTS: Final = "__key"  # prefix of keyspace notification channels; see `events`
 
 
 class Message:
-    """What listeners hear, encoded once for all who speak the same protocol."""
+    """A message that is encoded once per protocol, however many subscribers it has."""
 
     __slots__ = ("_words", "encoded")
 
     def __init__(self, *words: Any) -> None:
         self._words = words
-        self.encoded: list[bytearray | None] = [None] * 4  # by version of RESP, once it was asked
+        self.encoded: list[bytearray | None] = [None] * 4  # cached by RESP version
 
     def encode(self, proto: int) -> bytearray:
-        """Its bytes for a client of RESP2 or RESP3."""
+        """Encode the message for RESP2 or RESP3, and cache the result."""
         encoded = self.encoded[proto] = bytearray()
         encode_into(encoded, self._words if proto == 2 else Push(self._words), proto)
         return encoded
 
 
 class Listener(Protocol):
-    """Somebody who subscribes."""
+    """A subscriber."""
 
     def hear(self, message: Message) -> None:
-        """Take a message. It must not subscribe or unsubscribe anybody."""
+        """Receive a message. This must not change any subscription."""
 
 
 Listeners = dict[Listener, None]
 
 
 def tell_each(listeners: Iterable[Listener], message: Message) -> None:
-    """Let all of them hear a message."""
+    """Deliver a message to each listener."""
     for listener in listeners:
         listener.hear(message)
 
@@ -62,14 +62,14 @@ class Query(NamedTuple):
 
 
 class Courier(Protocol):
-    """Brings messages to their listeners, and may gather them until the end of a turn."""
+    """Delivers messages, and may batch them until the end of a turn."""
 
     def tell(self, listeners: Any, message: Message) -> None:
-        """Bring one message."""
+        """Deliver or queue one message."""
         tell_each(listeners, message)
 
     def flush(self) -> None:
-        """Bring the gathered messages now."""
+        """Deliver the queued messages now."""
         return
 
     def is_own(self) -> bool:
@@ -78,25 +78,25 @@ class Courier(Protocol):
 
 
 class Direct(Courier):
-    """Gathers nothing."""
+    """Delivers every message at once."""
 
 
 class Channels:
-    """The listeners of one node, by kind and name of what they listen to."""
+    """A node's listeners, by kind of subscription and name."""
 
     def __init__(self) -> None:
         self.of: Final[dict[str, dict[str, Listeners]]] = {kind: {} for kind in KINDS}
-        self.clients: Final[dict[Any, Any]] = {}  # connections that listen; see serving.subscribing
+        self.clients: Final[dict[Any, Any]] = {}  # a `Subscriber` for each subscribed connection
         self.is_current = False  # this node has caught up with the others since it started
-        # For who subscribes and has no confirmation yet: what clients of this node said meanwhile
+        # Messages that local clients published while a SUBSCRIBE awaited its confirmation
         self.held: Final[dict[Any, list[tuple[str, str, bool]]]] = {}
         self.courier: Courier = Direct()
         self.census: Any = None  # `Census`, where the node runs in a cluster
-        self._for_events = 0  # names that may hear of events
-        self.on_events: Callable[[], None] = lambda: None  # called when that begins or ends
+        self._for_events = 0  # subscribed names that can match keyspace events
+        self.on_events: Callable[[], None] = lambda: None  # called when `hears_events` changes
 
     def join(self, listener: Listener, kind: str, name: str) -> None:
-        """Let somebody hear what comes from now on."""
+        """Add a subscription. It gets only later messages."""
         self.courier.flush()
         if name not in self.of[kind]:
             self.of[kind][name] = {}
@@ -124,7 +124,7 @@ class Channels:
 
     @property
     def hears_events(self) -> bool:
-        """Whether anybody may hear keyspace notifications."""
+        """Whether any subscription can match keyspace notifications."""
         return self._for_events > 0
 
     def _count_events(self, kind: str, name: str, step: int) -> None:
@@ -138,7 +138,7 @@ class Channels:
             self.on_events()
 
     def publish(self, channel: str, text: str) -> int:
-        """Tell all who listen to a channel; returns how many heard it, by each way they listen."""
+        """Deliver a message, and return the number of matching subscriptions."""
         if self.held:
             self._hold(channel, text, False)
         count = 0
@@ -153,7 +153,7 @@ class Channels:
         return count
 
     def publish_sharded(self, channel: str, text: str) -> int:
-        """The same for sharded channels, which have no patterns."""
+        """Like `publish`, for sharded channels, which have no patterns."""
         if self.held:
             self._hold(channel, text, True)
         listeners = self.of[SHARDED].get(channel)
@@ -170,7 +170,7 @@ class Channels:
 
 
 def fits(pattern: str, channel: str) -> bool:
-    """Whether a pattern covers a channel. One that takes too long to match covers nothing."""
+    """Whether a pattern matches a channel. A match that takes too long counts as a miss."""
     try:
         return Glob(raw(pattern), PATTERN_LOOKS_MAX).fits(channel)
     except CommandError:

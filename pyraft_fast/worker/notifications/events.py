@@ -1,12 +1,11 @@
-"""Keyspace notifications: what listeners are told of the keys that commands of Redis change.
+"""Keyspace notifications for Redis' commands.
 
-The messages, their names and their order are those of Redis 7
-(https://redis.io/docs/latest/develop/use/keyspace-notifications/). They come when an entry is
-applied, on the node that applies it. What a command did to its keys shows from how they were before
-it, how they are behind it and what it answered; `RULES` says for each command which of that counts.
+Names and order match Redis 7 (https://redis.io/docs/latest/develop/use/keyspace-notifications/).
+Each node publishes them as it applies an entry. A command's rule in `RULES` derives its events from
+the reply and from the keys before and after it.
 
-Nothing here runs while nobody asks: neither configured nor listened to. And whatever fails here
-makes no command fail: in a script, that would change other data than on nodes where nobody listens.
+Nothing here runs unless events are both configured and subscribed to. An error here never fails the
+command, because a script would then behave differently on nodes with subscribers.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ ZADD_OPTIONS: Final = frozenset({"NX", "XX", "GT", "LT", "CH", "INCR"})
 
 
 class Look:
-    """The keys of one command before it runs, and what has become of them."""
+    """Compares a command's keys before and after it runs."""
 
     __slots__ = ("before", "deadline", "store", "was", "words")
 
@@ -49,31 +48,31 @@ class Look:
             word: data.look(word) for word in words[1:] if word in data and _lives(store, word)
         }
         self.deadline = dict.get(store.deadlines, words[1])
-        self.before: Any = None  # what else the rule of the command wants to know
+        self.before: Any = None  # extra state for the rule
 
     def is_there(self, key: Key) -> bool:
-        """Whether a key has a value behind the command."""
+        """Whether a key exists after the command."""
         return key in self.store.data
 
     def created(self, key: Key) -> Iterator[Event]:
-        """A key may be new."""
+        """The `new` event, if the command created the key."""
         if key not in self.was and self.is_there(key):
             yield NEW, "new", key
 
     def changed(self, key: Key, kind: str, name: str) -> Iterator[Event]:
-        """The event of a changed key, with its beginning or its end."""
+        """The event of a changed key, plus those for its creation or removal."""
         if key in self.was or self.is_there(key):
             yield from self.created(key)
             yield kind, name, key
             yield from self.ended(key)
 
     def ended(self, key: Key) -> Iterator[Event]:
-        """Nothing may be left of a key."""
+        """The `del` event, if the command removed the key."""
         if not self.is_there(key):
             yield GENERIC, "del", key
 
     def stored(self, key: Key, kind: str, name: str) -> Iterator[Event]:
-        """A result was stored there, or the key removed where that is empty."""
+        """The events for storing a result. An empty result removes the key."""
         if self.is_there(key):
             yield from self.changed(key, kind, name)
         elif key in self.was:
@@ -88,7 +87,7 @@ def _lives(store: Store, key: Key) -> bool:
     return deadline is None or not store.is_due(deadline)
 
 
-# When a command of one key has changed it
+# Tests for whether a single-key command changed its key
 
 
 def _always(look: Look, reply: Any) -> bool:
@@ -96,12 +95,12 @@ def _always(look: Look, reply: Any) -> bool:
 
 
 def _counts(look: Look, reply: Any) -> bool:
-    """It answers how much it did."""
+    """For commands that return the number of changes."""
     return bool(reply > 0)
 
 
 def _gives(look: Look, reply: Any) -> bool:
-    """It answers what it took."""
+    """For commands that return what they removed."""
     return reply is not None and (isinstance(reply, str) or len(reply) > 0)
 
 
@@ -111,12 +110,12 @@ def _differs(look: Look, reply: Any) -> bool:
 
 
 def _bytes(value: Any) -> bytes | None:
-    """A string of bits may lie there in either form."""
+    """A bitmap can be stored in either of two forms."""
     return value if value is None or type(value) is bytes else raw(str(value))
 
 
 def _writes_bits(look: Look, reply: Any) -> bool:
-    """Of BITFIELD, which makes a string also where all of its writes fail."""
+    """BITFIELD creates its key even if all of its writes fail."""
     return any(answer is not None for answer in reply) and _differs(look, reply)
 
 
@@ -230,7 +229,7 @@ def _stores(kind: str, name: str, place: int = 1) -> Rule:
 
 
 def _may_store(kind: str, name: str) -> Rule:
-    """The same where it says so behind STORE or STOREDIST."""
+    """The rule of a command with an optional STORE or STOREDIST."""
 
     def rule(look: Look, reply: Any) -> Iterator[Event]:
         options = _upper(look.words[:-1])  # the last word may be a key of that name
@@ -260,7 +259,7 @@ def _sides(words: Words) -> list[str]:
 
 
 def _pop_first(kind: str, name: str) -> Rule:
-    """The rule of a command that answers from which of its keys it took something."""
+    """The rule of a command whose reply names the key that it popped from."""
 
     def rule(look: Look, reply: Any) -> Iterator[Event]:
         if reply:
@@ -270,7 +269,7 @@ def _pop_first(kind: str, name: str) -> Rule:
 
 
 def _pop_many(kind: str, names: dict[str, str], count_at: int) -> Rule:
-    """The same where a word behind the keys says which end it is; `count_at`: how many keys."""
+    """Like `_pop_first`, with the direction after the keys. `count_at` locates numkeys."""
 
     def rule(look: Look, reply: Any) -> Iterator[Event]:
         if reply:
@@ -314,7 +313,7 @@ def _scores(look: Look) -> dict[Any, Any]:
 
 
 class _Seen(NamedTuple):
-    """What a stream was like."""
+    """The state of a stream before a command."""
 
     length: int
     consumers: dict[str, int]  # how many, by group
@@ -343,7 +342,7 @@ def _add_entry(look: Look, reply: Any) -> Iterator[Event]:
 
 
 def _new_consumers(look: Look, reply: Any) -> Iterator[Event]:
-    """A consumer begins to be when it asks for something."""
+    """A consumer is created by its first request."""
     for key, before in look.before.items():
         now = _seen(look, key).consumers
         if any(count > before.consumers.get(name, 0) for name, count in now.items()):
@@ -362,7 +361,7 @@ def _change_group(look: Look, reply: Any) -> Iterator[Event]:
 
 
 def _has_member(look: Look) -> bool:
-    """Of SMOVE: whether its target has the member."""
+    """Whether the destination of SMOVE already has the member."""
     target = look.was.get(look.words[2])
     return type(target) is RedisSet and look.words[3] in target
 
@@ -454,16 +453,16 @@ class Events:
         self._wanted = ""  # the letters of the setting, each class by itself
 
     def choose(self, letters: str) -> None:
-        """Tell of other classes from now on: the setting, as it is shown."""
+        """Set the enabled event classes, as letters of `notify-keyspace-events`."""
         self._wanted = letters.replace("A", EVENTS)
 
     @property
     def is_heard(self) -> bool:
-        """Whether anybody may hear one."""
+        """Whether events are enabled and have subscribers."""
         return bool(self._wanted) and self._channels.hears_events
 
     def telling(self, name: str, function: Handler) -> Handler:
-        """What runs in place of the handler of a write, so that its events are told."""
+        """Wrap a write handler so that it publishes its events."""
         rule, ours = RULES.get(name), OURS.get(name)
         if rule is None or ours is None or ours.function is not function:
             return function
@@ -473,7 +472,7 @@ class Events:
             try:
                 look = Look(node.store, words)
                 look.before = None if look_first is None else look_first(look)
-            except Exception:  # words of no use: the handler says so, on all nodes
+            except Exception:  # bad arguments: the handler reports them
                 return function(node, words)
             reply = function(node, words)
             if not isinstance(reply, Wait):
@@ -490,7 +489,7 @@ class Events:
             self.tell(other[0] if other else store.number, kind, name, key)
 
     def telling_misses(self, name: str, function: Handler) -> Handler:
-        """What runs in place of a read, so that it is told which of its keys are not there."""
+        """Wrap a read handler so that it publishes `keymiss` events."""
         ours = OURS.get(name)
         if MISS not in self._wanted or ours is None or ours.function is not function:
             return function
@@ -506,7 +505,7 @@ class Events:
         return run
 
     def tell(self, database: int | str, kind: str, name: str, key: Key) -> None:
-        """Let those hear an event who listen to it, if it is of a class that is wanted."""
+        """Publish an event if its class is enabled."""
         if kind not in self._wanted:
             return
         if "K" in self._wanted:
