@@ -206,7 +206,7 @@ class Server(Shard):
         quiet: Any = SimpleNamespace(
             halted=False, loading=False, done=lambda *_: True, turn=lambda: True,
             heard=idle, drop=idle, hold=idle, tell=idle, go_on=idle, log_error=idle,
-            applied=idle, update_status=idle, is_settled=True,
+            applied=idle, update_status=idle, has_migrated=False, is_settled=True,
             begin=idle, all_touched=idle,
             ask_again=idle, begin_load=idle, hears=lambda: False, foreign={},
             mine=SimpleNamespace(offers={}),

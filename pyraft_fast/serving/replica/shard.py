@@ -458,6 +458,9 @@ class Shard(VersionOwner):
                 path, applier.snapshot_wanted = applier.snapshot_wanted[0], None
                 self._load(path, partial(self._loaded, consensus))
                 take = applier.record  # a small snapshot has already ended the standstill
+            elif taken and self.versions.has_migrated:  # such entries are short, but slow to apply
+                self.versions.has_migrated = False
+                return True
         if not taken:  # even during a load: the next record may be a long time coming
             consensus.release()
         return self._loading is None and not consensus.sleep()
