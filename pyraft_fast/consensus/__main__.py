@@ -1,10 +1,10 @@
-"""The consensus process: started by the serving process with descriptors, never by hand.
+"""The consensus process. The serving process starts it; it is not meant to be run by hand.
 
     python -m pyraft_fast.consensus --pipe FD --ring FD --slot FD --to-serving FD
         --to-consensus FD --listen FD --lock FD
 
-It ignores SIGINT and SIGTERM: the serving process decides when to end, tells this one, and its end
-is this one's end. It imports nothing of the user's.
+It ignores SIGINT and SIGTERM, and exits when the serving process tells it to or dies. It imports no
+user code.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from pyraft_fast.link.ring import clear, wake
 from pyraft_fast.link.spawn import Ends, take_ends
 from pyraft_fast.settings import Settings
 
-GC_THRESHOLDS: Final = (100_000, 20, 100)  # rare: hardly anything here forms cycles
+GC_THRESHOLDS: Final = (100_000, 20, 100)  # collect rarely: little here forms cycles
 
 
 class Process:
-    """The consensus process: pipe, ring, bells and the node between them."""
+    """Connects the pipe, the ring and the doorbells to the node."""
 
     def __init__(self, ends: Ends, parent_pid: int) -> None:
         self._ends = ends
@@ -41,7 +41,7 @@ class Process:
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def run(self) -> None:
-        """Live until the serving side says otherwise or is gone."""
+        """Run until the serving process asks us to stop, or dies."""
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(self._unhandled)
         await loop.create_connection(lambda: self._parent, sock=self._ends.pipe)
@@ -96,7 +96,7 @@ class Process:
             self._parent.fatal(error)
 
     def _unhandled(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """What a callback let through. A socket's trouble is that socket's alone."""
+        """Treat an uncaught exception as fatal, unless it only concerns one socket."""
         error = context.get("exception")
         if isinstance(error, OSError | asyncio.CancelledError):
             return
@@ -104,9 +104,9 @@ class Process:
 
 
 def main() -> None:
-    """Entry of the process."""
-    # With an ordinary policy the kernel interrupts the serving process for every frame and every
-    # finished sync, and turns take one event each instead of all that have come.
+    """Run the process."""
+    # Under the default policy, every frame and every finished sync would preempt the serving
+    # process, and each turn would handle one event instead of a batch.
     run_as_batch()
     parent_pid = os.getppid()
     signal.signal(signal.SIGINT, signal.SIG_IGN)

@@ -1,9 +1,9 @@
-"""A node with files comes back, perhaps at another address: it finds the members and tells them.
+"""After a restart, find the other members and tell them this node's current address.
 
-The log knows the members, but not where they are after a restart of everything (pods that got new
-addresses). So the listed addresses are asked who lives there now, links dial those places, and once
-a leader can be asked, this node's own address is put right in the membership, through the log.
-Later, too, the list is asked whenever a member is out of reach: both may have moved at once.
+The log lists the members, but their addresses may be stale, for example after all pods were
+restarted. So the node probes the listed addresses and dials the members where it finds them. Once a
+leader is reachable, it corrects its own address through the log. It probes again whenever a member
+is unreachable, because both nodes may have moved at once.
 """
 
 from __future__ import annotations
@@ -40,11 +40,11 @@ from pyraft_fast.errors import (
 from pyraft_fast.settings import Settings
 
 AGAIN_SECONDS: Final = 1.0
-FAILURES_SAID: Final = 5  # to tell the cluster: then people should know
+FAILURES_SAID: Final = 5  # failed announcements before a warning is logged
 
 
 class Announcer(Protocol):
-    """What is needed of the node."""
+    """What `announce` needs from the node."""
 
     @property
     def identity(self) -> Identity: ...
@@ -59,14 +59,14 @@ class Announcer(Protocol):
 
 
 async def announce(driver: Driver, control: Control, node: Announcer) -> None:
-    """Have the members know this node at its address, and look for those that are not found there.
+    """Announce this node's address, and keep looking for unreachable members.
 
-    Returns when this node is removed, or refused for good.
+    Returns when this node is removed or permanently refused.
     """
     rng = random.Random()
     is_told = False
     failures = 0
-    strangers: set[str] = set()  # listed, of another cluster, and that was said
+    strangers: set[str] = set()  # listed nodes of another cluster, already reported
     while driver.raft.role != Role.REMOVED:
         me = driver.raft.membership.get(node.identity.nid)
         is_right = me is not None and (me.role == OBSERVER or not node.settings.observer)
@@ -75,8 +75,8 @@ async def announce(driver: Driver, control: Control, node: Announcer) -> None:
         try:
             if not (is_told and _reaches_all(driver, node)):
                 await _find_members(driver, node, strangers)
-            # Without a leader, too: it may be one that this node has never heard of, and that looks
-            # for it at its old address.
+            # Try even if no leader is known. There may be one that this node has never heard of,
+            # and that is dialling its old address.
             is_moved = me is None or me.addr != node.identity.addr
             if not is_told and (driver.raft.leader or is_moved):
                 await _tell_leader(driver, control, node)
@@ -125,9 +125,10 @@ async def _tell_leader(driver: Driver, control: Control, node: Announcer) -> Non
 
 
 async def _find_members(driver: Driver, node: Announcer, strangers: set[str]) -> None:
-    """Ask the listed addresses who lives there, and dial members where they are now.
+    """Probe the listed addresses, and dial members where they are now.
 
-    People who started each node alone and then list them may think that this makes a cluster.
+    Also warn about nodes of other clusters: users may start each node alone, and expect that
+    listing them afterwards will merge them.
     """
     own = node.identity.cluster
     for _, text in node.settings.others:
@@ -152,7 +153,7 @@ async def _find_members(driver: Driver, node: Announcer, strangers: set[str]) ->
 
 
 async def _who_lives_at(text: str, door: Door | None = None) -> list[Answer]:
-    """What the nodes at the addresses of `text` say of themselves; who is silent is left out."""
+    """Probe every address that `text` resolves to, and return the answers that arrive."""
     answers: list[Answer] = []
     try:
         addresses = await look_up(text)

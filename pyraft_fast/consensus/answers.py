@@ -1,4 +1,4 @@
-"""Reads what comes back on a connection that this node has opened to another one."""
+"""Reading replies on a connection that this node opened to another node."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pyraft_fast.errors import ProtocolError
 
 
 class Answers(asyncio.BufferedProtocol):
-    """Whole frames go to `take`. One that it raises ProtocolError for goes to `fail`."""
+    """Passes each complete frame to `on_frame`, and any ProtocolError to `fail`."""
 
     def __init__(self) -> None:
         self._reader = FrameReader()
@@ -26,9 +26,9 @@ class Answers(asyncio.BufferedProtocol):
             self.fail(error)
 
     def take(self, frame: Frame) -> None:
-        """A frame came. Raises ProtocolError."""
+        """Handle a frame. Raises ProtocolError."""
         raise NotImplementedError
 
     def fail(self, error: Exception) -> None:
-        """Nothing more is to be expected."""
+        """Handle the failure of the connection."""
         raise NotImplementedError

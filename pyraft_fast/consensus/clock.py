@@ -1,14 +1,13 @@
-"""What this node takes for the cluster's time: the log's own clock.
+"""This node's estimate of the cluster time, which is used to stamp log entries.
 
-It runs with this machine's steady clock, which nobody sets, from the newest time that others or the
-log have told. So a wall clock that jumps changes nothing here. How far the wall clock is from it is
-told to the serving side, which knows what the members' clocks say together.
+The estimate starts from the latest time seen in the log or in messages, and advances with the
+machine's steady clock. A jump of the wall clock therefore has no effect. The offset from the wall
+clock is reported to the serving process, which compares the clocks of all members.
 
-While a cluster is at level 1 the leader stamps entries with its wall clock, as release 02851c3 does
-(`follows_wall`).
+At level 1 the leader stamps entries with its wall clock, as release 02851c3 does (`follows_wall`).
 
-When a node starts, nobody tells how long it was away, but for this machine: a small file says which
-time it was at some moment of the steady clock, and is true until the machine is started anew.
+To know how long it was down, a node keeps the offset between cluster time and the steady clock in a
+small file. That offset is valid until the machine reboots.
 """
 
 from __future__ import annotations
@@ -21,33 +20,33 @@ from pyraft_fast.storage import names
 from pyraft_fast.storage.small import read_small, write_small
 
 BOOT_ID: Final = "/proc/sys/kernel/random/boot_id"
-MOVED_MS: Final = 100  # by which the time may differ from that of the file
+MOVED_MS: Final = 100  # how far the offset may drift before the file is rewritten
 
 
 class Told(Protocol):
-    """Who knows the newest time that was told: the rules."""
+    """The source of the latest cluster time seen, which is the Raft core."""
 
     clock_ms: int
 
 
 class ClusterClock:
-    """`is_sure` when the time went on since it was last told; else this node may have been away."""
+    """The cluster time. `is_sure` is false while an unknown downtime may be missing from it."""
 
     def __init__(self, told: Told, folder: str, nid: str, cluster: int) -> None:
         self._told = told
         self._cluster = cluster
         self._path = names.joined(folder, names.clock_name(nid))
         self._steady_ms = steady_ms()
-        self._now_ms = told.clock_ms  # at that moment
+        self._now_ms = told.clock_ms  # the cluster time at `_steady_ms`
         self.follows_wall = False
         noted = self._read()
         self.is_sure = noted is not None
-        self._noted = 0 if noted is None else noted  # steady clock to log's clock, as in the file
+        self._noted = 0 if noted is None else noted  # the offset stored in the file
         if noted is not None:
             self._now_ms = max(self._now_ms, self._steady_ms + noted)
 
     def now(self) -> int:
-        """The cluster's time. Also keeps up with what others have told."""
+        """The cluster time, after catching up with any later time that peers have sent."""
         steady = steady_ms()
         now = self._now_ms + steady - self._steady_ms
         if self._told.clock_ms > now:
@@ -56,18 +55,18 @@ class ClusterClock:
         return now_ms() if self.follows_wall else now
 
     def advance(self, by_ms: int) -> None:
-        """This node was away for so long."""
+        """Add time during which this node was down."""
         self.now()
         self._now_ms += by_ms
 
     @property
     def shift_ms(self) -> int:
-        """How far this machine's wall clock is ahead of it."""
+        """How far this machine's wall clock is ahead of the cluster time."""
         self.now()
         return now_ms() - self._now_ms
 
     def settle(self) -> None:
-        """The time is right: note it, for a start on this machine as it runs now."""
+        """Mark the time as correct, and save it for restarts until the next reboot."""
         self.is_sure = True
         self.now()
         difference = self._now_ms - self._steady_ms
@@ -83,7 +82,7 @@ class ClusterClock:
 
 
 def boot_id() -> str:
-    """What the kernel calls the time since this machine was started; another one if it cannot."""
+    """The kernel's id for the current boot, or a random id if it cannot be read."""
     try:
         with open(BOOT_ID, encoding="ascii") as file:
             return file.read().strip()

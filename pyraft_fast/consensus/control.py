@@ -1,9 +1,9 @@
-"""Membership changes, joins, transfers: questions that one node asks the leader of its cluster.
+"""Control requests to the leader: membership changes, joins and leadership transfers.
 
-Each arrives from the serving side or on a connection of its own from another node, and is carried
-out by the leader alone; every other node names the leader instead. An answer is given when the
-change is committed, or an error that says whether to ask again. A name belongs to whoever holds it
-in the membership: a newcomer with a known id is let in only if it plainly replaces the old one.
+A request comes from the serving process, or from another node on a one-shot connection. Only the
+leader executes it; other nodes redirect to the leader. The answer is sent once the change is
+committed, or is an error that says whether to retry. A new node may use an existing member's id
+only if it clearly replaces that member.
 """
 
 from __future__ import annotations
@@ -35,13 +35,14 @@ from pyraft_fast.link.pipe import OPS
 COMMIT_SECONDS_MAX: Final = 1.8
 FORWARD_SECONDS_MAX: Final = 2.0
 TRANSFER_SECONDS_MAX: Final = 1.8
-# Requests to be taken in. Release 02851c3 does not know the second, and gives no vote by mistake.
+# Requests to join. OBSERVE is separate so that release 02851c3, which does not know it, cannot make
+# an observer a voter by mistake.
 JOIN: Final = "JOIN"
 OBSERVE: Final = "OBSERVE"
 
 
 class Leading(Protocol):
-    """What is needed of the running member."""
+    """What `Control` needs from the running node."""
 
     @property
     def cluster(self) -> int: ...
@@ -51,7 +52,7 @@ class Leading(Protocol):
     def is_leader(self) -> bool: ...
     @property
     def is_agreed(self) -> bool:
-        """Does the log hold what release 02851c3 cannot apply?"""
+        """Whether the log has entries that release 02851c3 cannot apply."""
         ...
 
     @property
@@ -76,11 +77,11 @@ class Leading(Protocol):
 
 
 class Control:
-    """Carries out control requests where this node leads, and passes them on where it does not."""
+    """Executes control requests on the leader, and forwards them on other nodes."""
 
     def __init__(self, member: Leading) -> None:
         self._member = member
-        self._observers: set[int] = set()  # incarnations that are invited to be that
+        self._observers: set[int] = set()  # incarnations invited as observers
 
     async def from_peer(self, op: str, args: dict[str, object]) -> dict[str, object]:
         """Answer JOIN, OBSERVE, CHANGE or TRANSFER of another node. Raises RaftException."""
@@ -95,7 +96,7 @@ class Control:
         if op in (JOIN, OBSERVE):
             try:
                 return await self._join(fields, op == OBSERVE)
-            except Uncertain as error:  # a newcomer asks until it is in
+            except Uncertain as error:  # a joining node can safely retry
                 raise TryAgain(str(error)) from error
         if op == "CHANGE":
             return await self._change(fields)
@@ -104,7 +105,7 @@ class Control:
         raise ProtocolError(f"unknown request {op!r:.40}")
 
     async def change(self, op: str, nid: str, addr: str) -> None:
-        """Change the membership, from wherever this node stands. Raises RaftException."""
+        """Change the membership, via the leader if necessary. Raises RaftException."""
         if op not in OPS:
             raise MembershipError(f"unknown membership change {op!r}")
         check_nid(nid)
@@ -113,11 +114,11 @@ class Control:
         await self.ask_leader("CHANGE", {"op": op, "nid": nid, "addr": addr, "incarnation": 0})
 
     async def transfer(self, nid: str) -> None:
-        """Move the leadership to `nid`, or to the most caught-up voter if "". Raises."""
+        """Transfer leadership to `nid`, or to the best successor if "". Raises RaftException."""
         await self.ask_leader("TRANSFER", {"nid": nid})
 
     async def ask_leader(self, op: str, args: dict[str, object]) -> None:
-        """Have the leader carry out `op`, which may be this node. Raises RaftException."""
+        """Have the leader, which may be this node, execute `op`. Raises RaftException."""
         member = self._member
         args = {"cluster": member.cluster, **args}
         value = await self.from_peer(op, args)
@@ -174,7 +175,7 @@ class Control:
         return {}
 
     async def _look_there(self, nid: str, addr: str, incarnation: int) -> None:
-        """Is the node where it says that others reach it? Raises TryAgain."""
+        """Raise TryAgain unless the node is reachable at the address it advertises."""
         door = self._member.door
         advice = f"node {nid} must be given with -a the address at which others reach it"
         try:
@@ -186,7 +187,7 @@ class Control:
             raise TryAgain(f"at {addr} there is node {found.nid}; {advice}")
 
     async def _look_where_it_was(self, known: Member, addr: str) -> None:
-        """A node that moves is gone from where it was. Raises RunsTwice."""
+        """Raise RunsTwice if a node that has moved still answers at its old address."""
         door = self._member.door
         try:
             found = read_answer(await ask_any(known.addr, "PROBE", {}, PROBE_SECONDS_MAX, door))
@@ -207,7 +208,7 @@ class Control:
         return {}
 
     async def _invite(self, nid: str, addr: str, observes: bool) -> None:
-        """Add a node that runs and looks for a cluster: it is told whom to ask."""
+        """Add a running node that is looking for a cluster, by telling it whom to ask."""
         member = self._member
         known = member.membership.get(nid)
         if known is not None:
@@ -254,9 +255,9 @@ class Control:
             raise TryAgain("the leadership was not taken over in time") from error
 
     async def hand_over(self, seconds: float) -> None:
-        """Give the leadership to the most caught-up voter, if there is another.
+        """Transfer leadership to the best successor, if there is another voter.
 
-        Raises TryAgain when nobody takes it within `seconds`.
+        Raises TryAgain if no node takes over within `seconds`.
         """
         if len(self._member.membership.voters) > 1:
             await self._hand_over("", seconds)
@@ -267,7 +268,7 @@ class Control:
         await self._settled(lambda: member.commit >= index)
 
     async def _settled(self, is_so: Callable[[], bool]) -> None:
-        """Wait until `is_so`, which a committed entry brings about. Raises Uncertain."""
+        """Wait until a commit makes `condition` true. Raises Uncertain."""
         member = self._member
 
         async def settled() -> None:

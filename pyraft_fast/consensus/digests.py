@@ -1,7 +1,7 @@
-"""Passes notes about digests between the guards of the members, beside everything Raft says.
+"""Relay digest notes between the members' divergence guards, outside of Raft.
 
-The notes are bytes to this process: only reports of `readiness` are read here. They
-travel on the links that are there, are never waited for, and are lost where a link is down.
+Apart from `readiness` reports, notes are opaque bytes to this process. They use the existing links,
+never block, and are dropped if a link is down.
 """
 
 from __future__ import annotations

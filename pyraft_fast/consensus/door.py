@@ -1,18 +1,18 @@
-"""The door between nodes: who opens a connection proves that it belongs here, and so does who is
-called, before any other byte counts.
+"""Mutual authentication of nodes, which comes before anything else on a connection.
 
-With TLS both show a certificate. Then they go through four frames, or two where there is no secret:
+With TLS, both sides present a certificate. Then they exchange four frames, or only the first two if
+there is no cluster secret:
 
-    PROVE      the caller's number
-    CHALLENGE  the called node's number; an empty one where it asks for no proof
-    PROOF      who calls, whom, and the code that proves it
-    PROOF      who is called, and its code
+    PROVE      the caller's nonce
+    CHALLENGE  the callee's nonce, which is empty if it requires no proof
+    PROOF      the caller's identity, whom it is calling, and its authentication code
+    PROOF      the callee's identity and its code
 
-The caller is first to prove anything: strangers who knock get nothing that the secret went into.
-A node without a door (`None` in place of one) speaks as the release before doors did.
+The caller proves itself first, so a stranger never receives anything derived from the secret.
 
-While a cluster changes from none to one (`--accept-unproven`) a caller that is not understood tries
-again with less, and everybody is let in.
+A node that has `None` instead of a `Door` skips all this, like releases without authentication.
+While a cluster is switching authentication on (`--accept-unproven`), a caller falls back to weaker
+methods, and every caller is accepted.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ from pyraft_fast.security.secrets import (
 from pyraft_fast.security.tunnel import MutualTunnel, Tunnel, make_room
 from pyraft_fast.settings import Settings
 
-HANDSHAKES_MAX: Final = 64  # of TLS, under way on the port for nodes
+HANDSHAKES_MAX: Final = 64  # concurrent TLS handshakes on the peer port
 HANDSHAKE_SECONDS_MAX: Final = 5.0
 PROVING_VERSION: Final = 1
 REFUSED_UNPROVEN: Final = "unproven"
@@ -51,7 +51,7 @@ NO_SECRET: Final = "it asks for a cluster secret: give this one the same --clust
 
 
 class Who(NamedTuple):
-    """What a code says of the one who made it."""
+    """The identity that an authentication code vouches for."""
 
     cluster: int  # 0 while it has none
     nid: str
@@ -61,15 +61,15 @@ class Way(NamedTuple):
     """How a connection is opened."""
 
     has_tls: bool
-    key: bytes  # of the secret; empty for no proof
+    key: bytes  # a key of the cluster secret; empty for no proof
 
 
 class Unproven(ProtocolError):
-    """A side did not show what the other one asks for."""
+    """One side lacks the credentials that the other requires."""
 
 
 class Door:
-    """What a node shows and asks for. Raises ConfigError for files that cannot be used."""
+    """The credentials that a node presents and requires. Raises ConfigError for unusable files."""
 
     def __init__(
         self, settings: Settings, who: Callable[[], Who], log: Callable[[int, str], None]
@@ -107,7 +107,7 @@ class Door:
 
     @property
     def keys(self) -> list[bytes]:
-        """The lines of the secret; none where nobody has to know one."""
+        """The accepted keys of the cluster secret; empty if none is required."""
         return [] if self._secret is None else self._secret.get().accepted
 
     def facts(self) -> list[dict[str, object]]:
@@ -118,7 +118,7 @@ class Door:
         return found
 
     def ways(self) -> list[Way]:
-        """How to open a connection: the first that the called node understands."""
+        """The ways to open a connection, in the order in which to try them."""
         keys = [b""] if self._secret is None else self._secret.get().offered
         ways = [Way(self.has_tls, key) for key in keys]
         if self.accepts_unproven:
@@ -126,7 +126,7 @@ class Door:
         return list(dict.fromkeys(ways))
 
     def lead_out(self, opening: Opening) -> Tunnel:
-        """TLS for a connection that this node opens."""
+        """Wrap an outgoing connection in TLS."""
         contexts, failed = self._between(), opening.connection_lost
         above: Opening | Tunnel = opening
         if contexts.is_server_only:  # see MutualTunnel
@@ -134,9 +134,9 @@ class Door:
         return Tunnel(above, contexts.client, self._room, is_server=False, failed=failed)
 
     def lead_in(self, caller: Any, failed: Callable[[Exception | None], None]) -> Any:
-        """What is to receive the first bytes of an accepted connection, for `caller`.
+        """Return the protocol for an accepted connection: `caller`, wrapped in TLS if enabled.
 
-        Who speaks no TLS comes through, and learns from `caller` what is asked for.
+        Plaintext connections are passed through, so that `caller` can tell them what is required.
         """
         if not self.has_tls:
             return caller
@@ -163,24 +163,24 @@ class Door:
 def make_door(
     settings: Settings, who: Callable[[], Who], log: Callable[[int, str], None]
 ) -> Door | None:
-    """The door that the settings ask for, if any. Raises ConfigError."""
+    """Build the Door that the settings ask for, if any. Raises ConfigError."""
     return Door(settings, who, log) if settings.has_door else None
 
 
 class Entry:
-    """What a caller has shown so far, on the side that is called."""
+    """The accepting side of the handshake."""
 
     def __init__(self, door: Door | None, is_encrypted: bool) -> None:
         self._door = door
         self._is_encrypted = is_encrypted
         self._nonces: list[bytes] = []
-        self._caller = ""  # who proved itself, and whom it wanted
+        self._caller = ""  # the authenticated caller, and the node it asked for
         self._wanted = ""
         self.is_proven = False
 
     @property
     def lack(self) -> str:
-        """What is still asked for, in words for the caller; "" when it may speak."""
+        """A message that tells the caller what it still lacks, or "" if it may proceed."""
         door = self._door
         if door is None or door.accepts_unproven:
             return ""
@@ -192,7 +192,7 @@ class Entry:
 
     @property
     def is_known(self) -> bool:
-        """Whether it has shown all that this node has itself."""
+        """Whether the caller has presented every kind of credential that this node has."""
         door = self._door
         if door is None:
             return False
@@ -229,7 +229,7 @@ class Entry:
         return _proof(key, CALLED, self._nonces, me, who.nid)
 
     def check(self, caller: str, wanted: str) -> None:
-        """A caller greets: is it the one that proved itself? Raises ProtocolError."""
+        """Raise ProtocolError if a greeting names other nodes than the proof did."""
         if self.is_proven and (caller, wanted) != (self._caller, self._wanted):
             raise ProtocolError("a greeting of another node than the one that proved itself")
 
@@ -245,9 +245,9 @@ def _read_proof(fields: Fields) -> tuple[Who, str, bytes]:
 
 
 class Opening(Answers):
-    """Stands in front of a protocol, on the side that calls, until both have proven themselves.
+    """The calling side of the handshake, which then hands the connection to `protocol`.
 
-    `done` is the transport that the protocol then has, or why it has none.
+    `done` resolves to the transport, or to the reason for the failure.
     """
 
     def __init__(self, protocol: Any, door: Door, way: Way, to: str) -> None:
@@ -260,7 +260,7 @@ class Opening(Answers):
         self._transport: Any = None
         loop = asyncio.get_running_loop()
         self.done: asyncio.Future[asyncio.Transport | Unproven] = loop.create_future()
-        self.first: Any = door.lead_out(self) if way.has_tls else self  # on the connection
+        self.first: Any = door.lead_out(self) if way.has_tls else self  # the outermost protocol
 
     def connection_made(self, transport: Any) -> None:
         self._transport = transport
@@ -272,7 +272,7 @@ class Opening(Answers):
         self.fail(Unproven(reason_of(error)))
 
     def fail(self, error: Exception) -> None:
-        """There is no way in."""
+        """Fail the handshake."""
         if not self.done.done():
             self.done.set_result(Unproven(str(error)))
         self.first = self._transport = None

@@ -1,9 +1,9 @@
-"""Carries out what the core decides: one turn of the loop, one bundle of effects.
+"""The driver, which feeds events to the Raft core and carries out the resulting work.
 
-All events of a loop turn (frames, ticks, finished disk groups, proposals) go into the core first;
-then `take()` yields everything to do, once. Messages that need no disk leave at once, writes go to
-the log writer with the messages that must wait for them, committed entries go into the ring.
-Nothing here waits: not for the disk, not for a peer, not for the serving side.
+All events of one loop turn (frames, ticks, finished writes, proposals) go into the core first. Then
+a single `take()` returns the work. Messages that do not depend on the disk are sent at once. Writes
+go to the log writer, together with the messages that must wait for them. Committed entries go into
+the ring. Nothing here waits for the disk, a peer or the serving process.
 """
 
 from __future__ import annotations
@@ -54,15 +54,15 @@ from pyraft_fast.core.work import HardState, Role, SnapshotState, SoftState, Wor
 from pyraft_fast.errors import ProtocolError, StorageError
 
 TICK_SECONDS: Final = TICK_MS / 1000
-TAIL_ENTRIES: Final = 1000  # batches kept behind a snapshot
-TAIL_ENTRIES_MAX: Final = 20_000  # and for live peers that need them
+TAIL_ENTRIES: Final = 1000  # entries kept although a snapshot covers them
+TAIL_ENTRIES_MAX: Final = 20_000  # the same, if live peers need them
 SNAPSHOT_AGAIN_SECONDS: Final = 2.0  # after a transfer that failed
-SLOW_TICKS: Final = 100  # housekeeping: transfers that stand still, notes of what others hold
-AGED_TICKS: Final = 3  # slow ones, after which entries need not be in memory
+SLOW_TICKS: Final = 100  # between rounds of housekeeping
+AGED_TICKS: Final = 3  # rounds of housekeeping before entries may leave memory
 
 
 class Parts(NamedTuple):
-    """What a driver is made of; the core and its hard state as recovered."""
+    """The components of a driver, including the recovered core and hard state."""
 
     raft: Raft
     hard: HardState
@@ -80,7 +80,7 @@ class Parts(NamedTuple):
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Driver:
-    """A running member: core, log writer, links and ring held together."""
+    """A running member: connects the core with the log writer, the links and the ring."""
 
     def __init__(self, host: PeerHost, serving: Serving, parts: Parts) -> None:
         self._host = host
@@ -91,7 +91,7 @@ class Driver:
         self.publisher = parts.publisher
         self.clock = parts.clock
         self.snapshot = parts.snapshot
-        self._damaged = ""  # path of it if it can be sent to nobody
+        self._damaged = ""  # the snapshot's path, if it turned out to be damaged
         self._wal = parts.wal
         self._hard = parts.hard
         self._links = parts.links
@@ -112,15 +112,15 @@ class Driver:
         self._followed: tuple[Membership, Membership] | None = None
         self._soft: SoftState | None = None
         self._told: tuple[str, int, str, str, bool] | None = None
-        self._is_out_untold = False  # removed, and the serving side has yet to get the last entries
+        self._is_out_untold = False  # removed, but the last entries must be published first
         self._resending = Resending(self.raft, self._links, serving, self._loop)
-        self._is_refused = False  # a batch of this node, by this node
-        self._durable: list[Message] = []  # what they say is on the disk now
+        self._is_refused = False  # our own core has refused one of our batches
+        self._durable: list[Message] = []  # messages whose writes are now on disk
         self._waiters: list[asyncio.Future[None]] = []
         self._ticks = TickCounter(TICK_SECONDS, self._loop.time())
         self._ticks_to_slow = SLOW_TICKS
-        self._lasts = deque([0], AGED_TICKS)  # the last entry at each of the newest slow ticks
-        self._has_released = False  # memory that the system could have back
+        self._lasts = deque([0], AGED_TICKS)  # the last index at each recent round of housekeeping
+        self._has_released = False  # freed memory could be returned to the system
         self._notice = LeaseNotice(self.raft, self.publisher.post)
         self.transfers = Transfers(self.raft, self._links)
         self.witness = Witness(self.raft)
@@ -134,24 +134,24 @@ class Driver:
 
     @property
     def role(self) -> str:
-        """The node's part, in the word that users see."""
+        """The node's role, as users see it."""
         return Role.JOINING.value if self._soft is None else self._soft.role
 
-    # Events: each goes into the core, and asks for a turn.
+    # Events: each one goes into the core and schedules a turn
 
     def wake(self) -> None:
-        """Have a turn after all events that are ready now."""
+        """Schedule a turn after all events that are ready now."""
         if not self._turn_due:
             self._turn_due = True
             self._loop.call_soon(self._turn)
 
     def rest(self) -> None:
-        """No time passes any more: alone, this node is not to look for others."""
+        """Stop ticking, so that this node does not campaign after closing its links."""
         self._timer.cancel()
         self.wake()
 
     def close(self) -> None:
-        """Take no more events."""
+        """Stop processing events."""
         self._timer.cancel()
         self._resending.close()
         self.sender.stop_all()
@@ -166,7 +166,7 @@ class Driver:
         return 1 if self._notice.is_wanted else self.raft.rest_ticks()
 
     def _due(self) -> int:
-        """Look at the clocks: how many ticks have passed since the last time?"""
+        """Read the clocks, and return the number of ticks since the last call."""
         self.raft.steady_ms = steady_ms()
         return self._ticks.due(self._loop.time())
 
@@ -187,14 +187,14 @@ class Driver:
         self._notice.tick(count)
 
     def _wake_up(self) -> None:
-        """Something comes while the timer may sleep: it is to find the time as it is."""
+        """Deliver the ticks that the timer has slept through, before handling an event."""
         if self._ticks.is_asleep:
             count = self._due()
             if count:
                 self._pass_time(count)
 
     def _release_old(self) -> None:
-        """Who wants entries of some seconds ago gets them from the files."""
+        """Evict entries that are a few seconds old. They can still be read from disk."""
         log, lasts = self.raft.log, self._lasts
         is_at_rest = log.last == lasts[-1]
         lasts.append(log.last)
@@ -205,9 +205,9 @@ class Driver:
             give_back_memory()
 
     def propose(self, proposal: Proposal) -> None:
-        """A batch of this node's serving side: propose it here, or send it to the leader.
+        """Propose a batch from our serving process, or forward it to the leader.
 
-        Where nobody takes it the batch is dropped; RESEND follows when somebody can.
+        If no node accepts it, the batch is dropped. RESEND follows when one can.
         """
         leader = self.raft.leader
         if leader == self._me.nid:
@@ -229,15 +229,15 @@ class Driver:
         return took
 
     def set_clock(self, follows_wall: bool, advance_ms: int) -> None:
-        """The serving side says which time it is: see `clock`."""
+        """Adjust the cluster clock as the serving process asks; see `clock`."""
         self.clock.follows_wall = follows_wall
         self.clock.advance(advance_ms)
         self.clock.settle()
         if self.raft.is_leader:
-            self.raft.hear_time(self.clock.now())  # for reads that are asked for from now on
+            self.raft.hear_time(self.clock.now())  # so that later reads see the new time
 
     def read(self, context: int, by_lease: bool) -> None:
-        """The serving side asks from which index on a read may be answered."""
+        """Request a read index for the serving process."""
         self._wake_up()
         self.raft.read(context, by_lease)
         if by_lease:
@@ -245,12 +245,12 @@ class Driver:
         self.wake()
 
     def pump(self) -> None:
-        """There is room in the ring, or something new for it."""
+        """Publish committed entries, because there are new ones or the ring has room again."""
         self._notice.show()
         self.publisher.pump(self.raft.log.commit, self)
 
     def link_up(self, nid: str) -> None:
-        """A link opened: go on with what it is for."""
+        """Resume everything that was waiting for the link to `nid`."""
         if self.readiness.own_note:
             send_note(self._links, self.raft.membership, nid, self.readiness.own_note)
         self.sender.link_up(nid)
@@ -260,13 +260,13 @@ class Driver:
             self._serving.resend()
 
     def link_down(self, nid: str) -> None:
-        """A link closed."""
+        """Tell the core and the serving process that the link to `nid` is down."""
         self._tell(None)
         self.raft.unreachable(nid)
         self.wake()
 
     def link_refused(self, nid: str, refusal: Refusal) -> None:
-        """A member refused this node; being removed is news for the core."""
+        """If a member refused this node because it was removed, tell the core."""
         if refusal.code == REFUSED_REMOVED:
             member = self.raft.membership.get(nid)
             me = self._me
@@ -282,20 +282,20 @@ class Driver:
             self.wake()
 
     def judge(self, hello: Hello) -> Refusal | None:
-        """May a node that belongs to the cluster open its link, as far as its past tells?"""
+        """Check a member's greeting against its history; see `witness`."""
         nid = hello.caller.nid
         silence = self._loop.time() - self.heard.get(nid, 0.0)
         return self.witness.judge(hello, self._server.callers().get(nid), silence)
 
     def caller_up(self, caller: Identity) -> None:
-        """A node opened its link to this one: it is reachable where it says."""
+        """Note that a node has connected, and dial it at the address it gave."""
         self.heard[caller.nid] = self._loop.time()
         self._follow()
         self.readiness.forget(caller.nid)
         self._links.hint(caller.nid, caller.addr)
 
     def peer_frame(self, caller: Identity, frame: Frame) -> None:
-        """A frame from another member. Raises ProtocolError."""
+        """Handle a frame from another member. Raises ProtocolError."""
         self._wake_up()
         self.heard[caller.nid] = self._loop.time()
         if frame.type == FrameType.MESSAGE:
@@ -330,9 +330,9 @@ class Driver:
     def _turn(self) -> None:
         self.intake.take()
         self._turn_due = False
-        self.raft.steady_ms = steady_ms()  # after the inputs: a lease is good for reads before it
+        self.raft.steady_ms = steady_ms()  # after the inputs, so the lease covers those reads
         work = self.raft.take()
-        self._notice.show()  # before anybody hears what it does not cover
+        self._notice.show()  # before we send anything that invalidates the published lease
         self._send(work.send_now)
         if self._is_followed_late():
             self._follow()
@@ -346,7 +346,7 @@ class Driver:
         if self._is_refused and self.raft.accepts:
             self._is_refused = False
             self._serving.resend()
-        if work.needs_disk:  # last: a loop that writes the log itself stands still meanwhile
+        if work.needs_disk:  # last, because writing on the loop itself blocks it
             self._write(work)
         for nid in work.wants_snapshot:
             self._send_snapshot(nid)
@@ -379,17 +379,17 @@ class Driver:
             if entries:
                 self.raft.persisted(entries[-1].index, entries[-1].term)
                 if self.raft.log.commit > self.publisher.published:
-                    self.pump()  # who waits for it need not wait for what this turn reads yet
+                    self.pump()  # publish now, ahead of the rest of this turn's input
                 self.wake()
 
         records = [entry.record for entry in entries]
         first_index = entries[0].index if entries else 0
-        # Only a leader's loop has something better to do: heartbeats, and others' disks.
+        # Only a leader with peers must not block: it has heartbeats and replies to handle.
         may_wait = not self.raft.is_leader or len(self.raft.membership.members) == 1
         self.disk.submit(Write(self._hard, records, first_index, done, may_wait))
 
     def _send_durable(self) -> None:
-        """Tell others what the disk has now, of many entries once."""
+        """Send the messages that were waiting for the disk, merging acknowledgements."""
         if self._durable:
             durable, self._durable = self._durable, []
             self._send(without_outdone(durable))
@@ -400,11 +400,11 @@ class Driver:
         )
 
     def _follow(self) -> None:
-        """Keep links to all members, and to callers that this node does not know as such yet."""
+        """Keep links to all members, and to callers that we do not know as members yet."""
         me = self._me
         membership, certain = self.raft.membership, self.raft.committed_membership
         self._followed = (membership, certain)
-        members = (*certain.members, *membership.members)  # who leaves is told so before
+        members = (*certain.members, *membership.members)  # leaving nodes must still be notified
         targets = {m.nid: Target(m.nid, m.addr, m.incarnation) for m in members}
         for nid, caller in self._server.callers().items():
             if caller.incarnation in certain.removed:
@@ -413,7 +413,7 @@ class Driver:
             known = targets.get(nid)
             is_same = known is not None and known.incarnation == caller.incarnation
             if not is_same and caller.incarnation not in membership.removed:
-                # A newcomer, or set up anew behind this log's end; it may even lead by now.
+                # It joined or rejoined after the end of our log, and may even be the leader now.
                 targets[nid] = Target(nid, caller.addr, caller.incarnation)
         targets.pop(me.nid, None)
         self._links.follow(targets.values())
@@ -427,7 +427,7 @@ class Driver:
         )
 
     def _tell(self, soft: SoftState | None) -> None:
-        """Tell the serving side its part, and when pending batches must be sent again."""
+        """Report our role to the serving process, and ask it to resend batches if necessary."""
         before = self._soft
         now = self._soft = soft or before
         if now is None:
@@ -453,7 +453,7 @@ class Driver:
             self._resending.now()
 
     def address_of(self, nid: str) -> str:
-        """Where `nid` is, "" if unknown; a newcomer hears of its leader before it has members."""
+        """The address of `nid`, or "". A new node knows its leader only as a caller at first."""
         member = self.raft.membership.get(nid)
         if member is not None:
             return member.addr
@@ -468,10 +468,10 @@ class Driver:
         return nid == self._me.nid or self._links.is_up(nid)
 
     def _reaches_enough(self, leader: str) -> bool:
-        """Can a write leave for `leader`, and from there for a majority, as far as links tell?
+        """Whether the links allow a write to reach `leader`, and from there a majority.
 
-        What cannot had better wait in the serving process: then it is certain that it did not
-        happen.
+        If not, the write should wait in the serving process, where it can still be refused with the
+        guarantee that it did not run.
         """
         if leader != self._me.nid:
             return bool(leader) and self._links.is_up(leader)
@@ -485,18 +485,18 @@ class Driver:
         return self.raft.log.first
 
     def read_entries(self, lo: int, hi: int, bytes_max: int) -> Sequence[Entry]:
-        """Entries from `lo`, before `hi`, for publishing."""
+        """Read entries in [lo, hi) for publishing."""
         return self.raft.log.read(lo, hi, bytes_max)
 
     def snapshot_place(self) -> SnapshotPlace:
-        """The newest snapshot, for a serving side that is behind the log."""
+        """The newest snapshot, for a serving process that needs compacted entries."""
         found = self.snapshot
         if found is None:
             return SnapshotPlace("", 0, 0)
         return SnapshotPlace(found.path, found.index, found.term)
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
-        """The serving side has written a snapshot of everything up to `index`."""
+        """Adopt the snapshot at `index` that the serving process has written."""
         if self._is_news(index, term):
             membership = self.raft.log.membership_at(index).encode()
             self.snapshot = SnapshotFile(path, index, term, self.raft.clock_ms, membership)
@@ -506,7 +506,7 @@ class Driver:
         self.drop_old_files()
 
     def drop_old_files(self) -> None:
-        """Let go of what the newest snapshot has: older ones, and the log but for a tail."""
+        """Delete what the newest snapshot replaces: older ones, and all but a tail of the log."""
         found = self.snapshot
         if found is not None and found.path != self._damaged:
             self.raft.compact(self._keep_from(found.index) - 1)
@@ -519,18 +519,18 @@ class Driver:
 
     @property
     def is_published(self) -> bool:
-        """Has the serving side been given all that is committed?"""
+        """Whether all committed entries are in the ring."""
         publisher = self.publisher
         return publisher.published >= self.raft.log.commit and not publisher.is_blocked
 
     def _is_news(self, index: int, term: int) -> bool:
-        """Is this node to go by it? By none older or the same, nor where its entry was lost."""
+        """Whether a snapshot matches our log and is newer than ours, or replaces a damaged one."""
         known = self.snapshot
         is_old = known is not None and index < known.index + (known.path != self._damaged)
         return not is_old and self.raft.log.term(index) == term
 
     def _keep_from(self, index: int) -> int:
-        """The first entry to keep, for peers that are a little behind or get a snapshot now."""
+        """The first entry to keep for peers that lag a little or are receiving a snapshot."""
         wal = self._wal
         room = self.room
         lowest = max(index + 1 - TAIL_ENTRIES, wal.begin_of_last(room.tail_bytes, index))
@@ -543,11 +543,11 @@ class Driver:
         return max(1, min(stable, max(lowest, floor)))
 
     def send_frame(self, nid: str, frame: bytes) -> None:
-        """Send a frame of its own to a member; it may be lost."""
+        """Send a frame to a member, without any guarantee of delivery."""
         self._links.send(nid, [frame])
 
     def log(self, level: int, text: str) -> None:
-        """One line for the log."""
+        """Log a message."""
         self._host.log(level, text)
 
     def want_snapshot(self) -> None:
@@ -567,14 +567,14 @@ class Driver:
             self._snapshot_ended(nid, False)
 
     def _snapshot_ended(self, nid: str, ok: bool) -> None:
-        """Tell the core; after a failure only in a while, since it asks again at once."""
+        """Report the outcome to the core. Failures are delayed, because it retries at once."""
         if ok:
             self._snapshot_over(nid, ok)
         else:
             self._loop.call_later(SNAPSHOT_AGAIN_SECONDS, self._snapshot_over, nid, ok)
 
     def _snapshot_damaged(self, path: str, error: BaseException) -> None:
-        if self.snapshot is not None and self.snapshot.path == path:  # else it is old anyway
+        if self.snapshot is not None and self.snapshot.path == path:  # older ones do not matter
             self._host.log(logging.ERROR, f"{error}; another one is to be written")
             self._damaged = path
 
@@ -588,17 +588,17 @@ class Driver:
             self._host.log(logging.INFO, f"snapshot of index {offer.index} received from {nid}")
             self.raft.step(_arrived(offer, nid, self._me.nid))
             self.wake()
-        if known < offer.index <= self.raft.log.commit:  # a leader takes none
+        if known < offer.index <= self.raft.log.commit:  # a leader installs no snapshot
             self.snapshot = SnapshotFile(
                 path, offer.index, offer.term, offer.time_ms, offer.membership
             )
             self.fetching.arrived()
         self._prune()
 
-    # What control waits for
+    # For `Control`
 
     def changed(self) -> asyncio.Future[None]:
-        """Done after the next turn."""
+        """A future that completes after the next turn."""
         waiter: asyncio.Future[None] = self._loop.create_future()
         self._waiters.append(waiter)
         return waiter
@@ -611,7 +611,7 @@ class Driver:
 
 
 def _arrived(offer: Offer, nid: str, to_nid: str) -> Message:
-    """What the rules hear of a snapshot whose file lies on this node's disk."""
+    """The message that tells the core that a received snapshot is on disk."""
     return Message(
         MessageKind.SNAPSHOT, nid, to_nid, 0, index=offer.index, log_term=offer.term,
         clock_ms=offer.time_ms, membership=Membership.decode(offer.membership),

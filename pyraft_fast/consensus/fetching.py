@@ -1,9 +1,9 @@
-"""Gets data from another node, for a serving side that cannot apply the log by itself.
+"""Fetch a snapshot from another node when our serving process cannot apply an entry.
 
-That is so after a program was changed: the log has commands that only others can run. This node
-asks one member after the other, the leader first, for a snapshot that holds the entry. Who is asked
-sends its newest one, or has one written. From then on it is a transfer like any other, and what is
-published goes on behind it.
+This happens after a program changes, if the log has commands that only other nodes can run. This
+node asks each member in turn, starting with the leader, for a snapshot that includes the entry. The
+member sends its newest snapshot or has one written. The transfer works like any other, and
+publishing resumes after the snapshot.
 """
 
 from __future__ import annotations
@@ -19,22 +19,22 @@ if TYPE_CHECKING:
 
 
 class Fetching:
-    """Both sides of it: what this node wants, and who wants something of it."""
+    """This node's request for a snapshot, and other nodes' requests to it."""
 
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
-        self._wanted = 0  # the entry that a snapshot must hold; 0: nothing is wanted
-        self._asked = 0  # times since then
+        self._wanted = 0  # the index that the snapshot must include; 0 for none
+        self._asked = 0  # attempts so far
         self._wanting: dict[str, int] = {}  # other nodes, with the entry that each needs
 
     @property
     def has(self) -> int:
-        """Up to which index an offered snapshot is of no use here."""
+        """The index up to which offered snapshots are of no use to this node."""
         commit = self._driver.raft.log.commit
         return min(commit, self._wanted - 1) if self._wanted else commit
 
     def want(self, index: int) -> None:
-        """The serving side cannot apply entry `index`. Asked again, another node is tried."""
+        """Request a snapshot that includes `index`. Each call tries the next member."""
         if index != self._wanted:
             self._wanted, self._asked = index, 0
         if self.arrived():
@@ -49,7 +49,7 @@ class Fetching:
             driver.send_frame(nid, encode_frame(FrameType.SNAPSHOT_WANTED, {"index": index}))
 
     def arrived(self) -> bool:
-        """Go on behind the newest snapshot here, if it is what is wanted."""
+        """Resume publishing from our newest snapshot if it includes the wanted entry."""
         driver = self._driver
         place = driver.snapshot_place()
         if not 0 < self._wanted <= place.index:
@@ -60,14 +60,14 @@ class Fetching:
         return True
 
     def asked(self, nid: str, header: object) -> None:
-        """Node `nid` wants a snapshot. Raises ProtocolError."""
+        """Handle a request for a snapshot from node `nid`. Raises ProtocolError."""
         self._wanting[nid] = Fields(header, "a question for a snapshot").number("index")
         self.serve()
         if self._wanting:
             self._driver.want_snapshot()
 
     def serve(self) -> None:
-        """Send the newest snapshot to those who wait for one like it."""
+        """Send the newest snapshot to every waiting node for which it is recent enough."""
         newest = self._driver.snapshot
         for nid, index in list(self._wanting.items()):
             if newest is not None and newest.index >= index:

@@ -1,4 +1,4 @@
-"""Batches on their way to the leader, as peer frames and back."""
+"""Encoding and decoding of batches that are forwarded to the leader."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ BATCH_MAX: Final = 2**48 - 1
 
 
 class Proposal:
-    """One batch of a serving process, to become an entry. See the log record's header."""
+    """A batch that is to become a log entry. The fields are those of the record header."""
 
     def __init__(self, origin: int, start: int, batch: int, count: int, payload: bytes) -> None:
         self.origin = origin
@@ -26,7 +26,7 @@ class Proposal:
 
 
 def encode_forward(proposal: Proposal) -> list[bytes]:
-    """A proposal as it goes to the leader."""
+    """Encode a proposal as a FORWARD frame."""
     header = {
         "origin": proposal.origin,
         "start": proposal.start,

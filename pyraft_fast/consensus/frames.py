@@ -1,6 +1,6 @@
-"""What the frames between nodes are, and how their headers are read.
+"""The types of frames between nodes, and validation of their headers.
 
-How bytes become frames is in `_wire`; what a frame causes is not known here.
+`_wire` does the framing itself.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ MAGIC: Final = "pyraft-fast peer"
 
 
 class FrameType(IntEnum):
-    """What a frame is; the number is on the wire."""
+    """The type of a frame. These numbers are part of the wire format."""
 
     HELLO = 1
     WELCOME = 2
@@ -30,16 +30,16 @@ class FrameType(IntEnum):
     REQUEST = 10
     RESPONSE = 11
     DIGESTS = 12
-    SNAPSHOT_WANTED = 13  # not known to release 02851c3, and sent to no such node
-    PROVE = 14  # this and the next are sent where a node has a `door` alone
+    SNAPSHOT_WANTED = 13  # never sent to release 02851c3, which does not know it
+    PROVE = 14  # these three are used only for authentication; see `door`
     CHALLENGE = 15
     PROOF = 16
 
 
 class Fields:
-    """Reads a received header by position or name, each value checked for type and range.
+    """Reads the fields of a received header, checking each one's type and range.
 
-    Headers come from another machine: whatever does not fit raises ProtocolError naming the field.
+    Headers come from another machine. An invalid value raises a ProtocolError that names the field.
     """
 
     def __init__(self, header: object, what: str) -> None:

@@ -1,5 +1,6 @@
-"""A thread that runs calls in order and tells the loop how each ended. Not compiled, as the
-simulator has its own.
+"""A thread that runs calls in order and reports each outcome to the loop.
+
+This module is not compiled, so that the simulator can replace it.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from collections.abc import Callable
 
 
 def tell(loop: asyncio.AbstractEventLoop, function: Callable[..., None], argument: object) -> bool:
-    """Let the loop call `function` for another thread; False when it is closed: the end."""
+    """Schedule `function` on the loop from another thread. Returns False if the loop is closed."""
     try:
         loop.call_soon_threadsafe(function, argument)
     except RuntimeError:
@@ -20,7 +21,7 @@ def tell(loop: asyncio.AbstractEventLoop, function: Callable[..., None], argumen
 
 
 class Helper:
-    """A thread that runs calls in order; `told` hears on the loop how each ended."""
+    """A thread that runs calls in order. `told` is called on the loop with each error or None."""
 
     def __init__(self, told: Callable[[BaseException | None], None]) -> None:
         self._told = told
@@ -30,11 +31,11 @@ class Helper:
         self._thread.start()
 
     def run(self, call: Callable[[], None]) -> None:
-        """Run `call` behind those before it."""
+        """Queue `call`."""
         self._calls.put(call)
 
     def stop(self, seconds_max: float) -> bool:
-        """Finish what is queued and end; False when that took too long."""
+        """Finish the queued calls and exit. Returns False on a timeout."""
         self._calls.put(None)
         self._thread.join(seconds_max)
         return not self._thread.is_alive()

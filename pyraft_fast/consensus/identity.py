@@ -1,8 +1,8 @@
-"""Who a node is to other nodes, and the greeting in which it says so.
+"""A node's identity, and the greeting that carries it.
 
-A name (`nid`) may be given to another machine later and an address may move, so neither proves
-anything: a node is its incarnation, drawn at random when its files are made, inside a cluster with
-a random id. A link carries messages only after both sides agreed on all of these.
+Names (`nid`) can be reused and addresses can change, so neither identifies a node. What does is its
+incarnation, a random number chosen when its files are created, together with the cluster's random
+id. A link carries messages only after both sides have agreed on all of these.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pyraft_fast.errors import ProtocolError
 INCARNATION_MAX: Final = 2**32 - 1
 ENDLESS: Final = 2**64 - 1
 
-# Why a greeting was refused. After the last two and "removed" it is not tried again.
+# Reasons for refusing a greeting. "removed", "old" and "twice" are permanent.
 REFUSED_CLUSTER: Final = "cluster"
 REFUSED_NODE: Final = "node"
 REFUSED_REMOVED: Final = "removed"
@@ -33,7 +33,7 @@ REMOVED_TEXT: Final = (
 
 
 class Identity(NamedTuple):
-    """A node as others must know it. `cluster` and `incarnation` are 0 while it has none."""
+    """How other nodes identify a node. `cluster` and `incarnation` are 0 until it has them."""
 
     cluster: int
     nid: str
@@ -42,11 +42,10 @@ class Identity(NamedTuple):
 
 
 class Life(NamedTuple):
-    """One process of a node: the number of its start, that of the start before it, and where its
-    log ends. Numbers grow and are never used twice.
+    """One run of a node: its start number, the previous one, and its last log index.
 
-    Release 02851c3 tells nothing of it (`start` is 0). `last` is ENDLESS where the disk may lose
-    what was acknowledged, so that nothing follows from it.
+    Start numbers increase and are never reused. Release 02851c3 sends none of this (`start` is 0).
+    `last` is ENDLESS in sync modes that may lose acknowledged entries, which disables that check.
     """
 
     start: int = 0
@@ -55,7 +54,7 @@ class Life(NamedTuple):
 
 
 class Hello(NamedTuple):
-    """The first frame of a link: who calls, and whom it believes to call."""
+    """The first frame on a link: who is calling, and whom it expects to reach."""
 
     caller: Identity
     to_nid: str
@@ -78,7 +77,7 @@ class Hello(NamedTuple):
 
 
 def read_hello(header: object) -> Hello:
-    """The greeting in a received header; raises ProtocolError when it is none."""
+    """Parse a greeting from a received header. Raises ProtocolError."""
     known = {**Life()._asdict(), **header} if isinstance(header, dict) else header
     fields = Fields(known, "a greeting")
     if fields.text("magic") != MAGIC:
@@ -98,16 +97,16 @@ def read_hello(header: object) -> Hello:
 
 
 class Refusal(NamedTuple):
-    """Why a greeting is not accepted: one of the REFUSED_ words, and a sentence for people."""
+    """Why a greeting was refused: a REFUSED_ code and a readable explanation."""
 
     code: str
     reason: str
 
 
 def judge_hello(me: Identity, hello: Hello, removed: tuple[int, ...]) -> Refusal | None:
-    """Decide whether `hello` may open a link to `me`; None means yes.
+    """Return why `hello` may not open a link to `me`, or None if it may.
 
-    `removed` holds the incarnations that were voted out of the cluster.
+    `removed` holds the incarnations that were removed from the cluster.
     """
     caller = hello.caller
     if me.cluster == 0:
@@ -136,59 +135,59 @@ def judge_hello(me: Identity, hello: Hello, removed: tuple[int, ...]) -> Refusal
 
 
 class PeerHost(Protocol):
-    """What the links ask of the node they serve. No method may block or wait for the disk."""
+    """What links need from their node. No method may block or wait for the disk."""
 
     @property
     def identity(self) -> Identity:
-        """This node, as it is known now."""
+        """This node's current identity."""
         ...
 
     @property
     def life(self) -> Life:
-        """This process of it, as it is now."""
+        """This node's start numbers and last index."""
         ...
 
     @property
     def door(self) -> Door | None:
-        """What callers have to show, if anything."""
+        """The credentials that callers must present, if any."""
         ...
 
     def judge(self, hello: Hello) -> Refusal | None:
-        """May this caller open a link?"""
+        """Return why this caller may not open a link, or None if it may."""
         ...
 
     def caller_up(self, caller: Identity) -> None:
-        """A node has opened its link to this one."""
+        """Called when another node has opened its link to this one."""
         ...
 
     def peer_frame(self, caller: Identity, frame: Frame) -> None:
-        """A frame came on an open link; raises ProtocolError to have that link closed."""
+        """Handle a frame from an open link. Raising ProtocolError closes the link."""
         ...
 
     def peer_part(self, caller: Identity) -> None:
-        """Bytes of a frame came on an open link, and not yet the end of it."""
+        """Called when part of a frame has arrived on an open link."""
         ...
 
     def link_up(self, nid: str) -> None:
-        """This node's link to `nid` carries frames from now on."""
+        """Called when our link to `nid` is ready for frames."""
         ...
 
     def link_down(self, nid: str) -> None:
-        """The link to `nid` is gone; what was queued on it is lost."""
+        """Called when our link to `nid` has closed. Queued frames are lost."""
         ...
 
     def link_refused(self, nid: str, refusal: Refusal) -> None:
-        """Node `nid` refused this node's greeting."""
+        """Called when node `nid` has refused our greeting."""
         ...
 
     def answer(self, op: str, args: dict[str, object]) -> Awaitable[dict[str, object]]:
-        """Answer a request that came on a connection of its own."""
+        """Answer a request that arrived on a one-shot connection."""
         ...
 
     def log(self, level: int, text: str) -> None:
-        """One line for the log."""
+        """Log a message."""
         ...
 
     def crash(self, error: BaseException) -> None:
-        """Something that must stop the process was raised inside a callback."""
+        """Stop the process because a callback raised `error`."""
         ...

@@ -1,9 +1,9 @@
-"""The accepting side of the peer port: links other nodes opened, and one-shot requests.
+"""The accepting side of the peer port: incoming links and one-shot requests.
 
-A connection begins with HELLO (then it is a link, and only read) or with REQUEST (then it gets one
-RESPONSE and is closed), and before that with what the `door` asks for. Until then a connection may
-hold only a few kilobytes and a few seconds. Bytes that are not frames close the connection they
-came on, and touch nothing else.
+After any authentication (see `door`), a connection starts with HELLO or REQUEST. HELLO makes it a
+link, from which we only read. REQUEST gets one RESPONSE, and then the connection is closed. Until
+that first frame, a connection is limited to a few kilobytes and a few seconds. Malformed bytes
+close their connection and affect nothing else.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class PeerServer:
     def __init__(self, host: PeerHost) -> None:
         self._host = host
         self._server: asyncio.Server | None = None
-        self._connections: dict[_Caller, None] = {}  # in the order they came
+        self._connections: dict[_Caller, None] = {}  # oldest first
         self._links: dict[str, _Caller] = {}
         self._lines_left = LOG_LINES_MAX
         self._lines_from = 0.0
@@ -65,7 +65,7 @@ class PeerServer:
         return {nid: link.caller for nid, link in self._links.items() if link.caller is not None}
 
     def unproven(self) -> list[str]:
-        """The nodes whose links are open without all that this one has to show itself."""
+        """The connected nodes that have not presented every credential this node has."""
         if self._host.door is None:
             return []
         return sorted(nid for nid, link in self._links.items() if not link.entry.is_known)
@@ -85,9 +85,10 @@ class PeerServer:
             self.turned_away(f"a connection on the peer port closed: {reason_of(error)}")
 
     def opened(self, connection: _Caller) -> bool:
-        """Count a new connection; False when there are too many.
+        """Register a new connection.
 
-        One that has not said anything yet makes room: strangers must not keep members out.
+        Returns False if there are too many. At the limit, a silent connection is dropped first, so
+        strangers cannot lock members out.
         """
         if len(self._connections) >= CALLERS_MAX:
             silent = next((one for one in self._connections if one.is_silent), None)
@@ -99,7 +100,7 @@ class PeerServer:
         return True
 
     def greeted(self, connection: _Caller, caller: Identity) -> None:
-        """`connection` is now the link of `caller`; an older one of the same node is closed."""
+        """Make `connection` the link of `caller`, and close that node's previous link."""
         old = self._links.get(caller.nid)
         self._links[caller.nid] = connection
         if old is not None and old is not connection:
@@ -113,7 +114,7 @@ class PeerServer:
             del self._links[caller.nid]
 
     def turned_away(self, text: str) -> None:
-        """Log that somebody proved nothing: one line in a while, however many try."""
+        """Log a failed authentication, with one rate limit for all callers."""
         self._strangers.say(logging.WARNING, text, "strangers")
 
     def complain(self, text: str) -> None:
@@ -143,12 +144,12 @@ class _Caller(asyncio.BufferedProtocol):
 
     @property
     def caller(self) -> Identity | None:
-        """Who calls, once it has greeted."""
+        """The calling node, once it has sent its greeting."""
         return self._receiver.caller
 
     @property
     def is_silent(self) -> bool:
-        """Whether it has neither greeted nor asked yet."""
+        """Whether it has sent neither a greeting nor a request yet."""
         return self._deadline is not None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -191,7 +192,7 @@ class _Caller(asyncio.BufferedProtocol):
         self.drop()
 
     def _take(self, frame: Frame) -> None:
-        """A frame before the caller has greeted."""
+        """Handle a frame that arrives before the link is established."""
         if self._task is not None:
             raise ProtocolError("a second frame after a request")
         if frame.type in (FrameType.PROVE, FrameType.PROOF):
@@ -215,7 +216,7 @@ class _Caller(asyncio.BufferedProtocol):
                 self._transport.write(answer)
 
     def _keep_out(self, kind: int, lack: str) -> None:
-        """A stranger is told what it lacks, and nothing about this node."""
+        """Tell an unauthenticated caller what it lacks, revealing nothing about this node."""
         self._server.turned_away(
             f"connection from {self.address} closed: it has not proven that it is a node of ours"
         )
@@ -292,7 +293,7 @@ class _Caller(asyncio.BufferedProtocol):
 
 
 def _watch_silence(sock: socket.socket | None) -> None:
-    """Let the kernel notice a caller that vanished without a word: links are only read here."""
+    """Enable TCP keepalive. We only read from links, so a vanished caller would go unnoticed."""
     if sock is None:
         return
     try:
@@ -301,4 +302,4 @@ def _watch_silence(sock: socket.socket | None) -> None:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 2)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)
     except OSError:
-        return  # a refinement only: the caller's next link replaces this one anyway
+        return  # not essential: the caller's next link replaces this one anyway

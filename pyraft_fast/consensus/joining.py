@@ -1,18 +1,17 @@
-"""How a node without files finds its cluster, or founds one together with the nodes it was told of.
+"""How a node without files joins a cluster, or creates one with the nodes on its list.
 
-The danger is two clusters where people wanted one. So nobody founds a cluster because others are
-silent: a node that was given a member list asks until everybody on it has answered. If anyone
-belongs to a cluster, this node joins that one. Only if all are fresh, and all of them report the
-very same list, the one with the smallest id founds the cluster; the others see that in its next
-answer and join.
+The risk is ending up with two clusters instead of one. So silence is never a reason to create a
+cluster: a node keeps probing until every listed node has answered. If any of them belongs to a
+cluster, the node joins it. If all are new and report the same list, the one with the smallest id
+creates the cluster. The others see that in its next answer, and join.
 
-One name may stand for several nodes, and more of them may be about to appear. Then the list does
-not tell how many there are to be, and people have to (`expect`).
+A host name may resolve to several nodes, with more about to appear. The list then does not say how
+many there will be, so the user has to (`expect`).
 
-Nodes that were given a backup to load come before others as founders, and must all have the same
-one. It is for a cluster that is to be founded: who finds one joins it and takes its data.
+Nodes that were given a backup are preferred as founders, and must all have the same backup. It is
+used only for a new cluster. A node that finds an existing cluster gets its data from there.
 
-`decide` is the whole rule, on values; `Joiner` asks and obeys it.
+`decide` is the rule as a pure function. `Joiner` does the probing and acts on the decision.
 """
 
 from __future__ import annotations
@@ -41,18 +40,22 @@ from pyraft_fast.settings import Settings
 
 PROBE_SECONDS_MAX: Final = 2.0
 JOIN_SECONDS_MAX: Final = 5.0
-ROUND_SECONDS: Final = 0.2  # between rounds of questions, jittered
-SAY_AGAIN_SECONDS: Final = 10.0  # between two log lines that say the same
+ROUND_SECONDS: Final = 0.2  # between rounds of probes, with jitter
+SAY_AGAIN_SECONDS: Final = 10.0  # before the same log line is repeated
 REDIRECTS_MAX: Final = 5
-WHYS_MAX: Final = 3  # reasons of silence in a log line
+WHYS_MAX: Final = 3  # connection errors shown in one log line
 
 
 class Answer(NamedTuple):
-    """What a listed node says of itself. `listing` is empty until it has heard of all its own.
+    """A node's answer to a probe.
 
-    `loads`: it has a backup to load; `backup` says which, by its bytes. `names` are listed names by
-    which it has found others. `observes`: it will have no vote. Release 02851c3 does not tell the
-    last three.
+    - `listing`: the ids on its list, empty until all of them have answered it.
+    - `loads`: it has a backup to load.
+    - `backup`: identifies that backup by its contents.
+    - `names`: the listed host names under which it has found other nodes.
+    - `observes`: it will not be a voter.
+
+    Release 02851c3 does not send the last three.
     """
 
     nid: str
@@ -73,7 +76,7 @@ class Answer(NamedTuple):
 
 
 def read_answer(value: dict[str, object]) -> Answer:
-    """An Answer out of a received map; raises ProtocolError."""
+    """Parse an Answer from a received map. Raises ProtocolError."""
     fields = Fields({"backup": "", "names": [], "observes": False, **value}, "an answer to a probe")
     return Answer(
         fields.text("nid", 512),
@@ -98,22 +101,22 @@ class Join(NamedTuple):
 
 
 class Found(NamedTuple):
-    """Found the cluster; it is complete when this many members vote."""
+    """Create the cluster, for this many voters."""
 
     voters: int
 
 
 class Wait(NamedTuple):
-    """Ask again later, because of `reason`; `is_wrong`: it takes people to change that."""
+    """Probe again later because of `reason`. `is_wrong` means that an operator must step in."""
 
     reason: str
     is_wrong: bool = False
 
 
 def listing_of(me: Answer, answers: Mapping[str, Answer | None]) -> tuple[str, ...]:
-    """The ids of everybody on this node's list, itself included; empty while one is unknown.
+    """The ids on this node's list, including its own, or nothing while any is unknown.
 
-    Who will have no vote founds nothing and is left out.
+    Observers are left out, since they play no part in creating the cluster.
     """
     if not answers or None in answers.values():
         return ()
@@ -128,12 +131,11 @@ def decide(
     expect: int = 0,
     groups: Sequence[str] = (),
 ) -> Join | Found | Wait:
-    """What to do after a round of questions.
+    """Decide what to do after a round of probes.
 
-    `answers` maps every listed address to what it said, or None; `given` maps listed addresses to
-    the id that the list gives them, where it does. This node itself may be among them. `groups` are
-    the listed names that may stand for more nodes than have appeared; `expect` says how many found
-    the cluster at least, 0 where nobody did.
+    `answers` maps each listed address to its answer or None, and may include this node. `given`
+    maps addresses to the ids that the list specifies. `groups` are the listed names behind which
+    more nodes may appear. `expect` is the minimum number of founders, or 0 if not specified.
     """
     others = [a for a in answers.values() if a is not None and not _is_same(me, a)]
     wrong = _contradiction(me, answers, given)
@@ -213,7 +215,7 @@ def _contradiction(
 
 
 class Joiner:
-    """Asks the listed nodes round after round until this node has a cluster."""
+    """Probes the listed nodes repeatedly until this node has a cluster."""
 
     def __init__(
         self,
@@ -236,27 +238,25 @@ class Joiner:
         self._sayer = Sayer(log, SAY_AGAIN_SECONDS)
         self._look_up = look_up
         self._door = door
-        self._unheard: dict[str, str] = {}  # why an address has no answer
-        self._names: set[str] = set()  # listed, and others were found by them
-        self._groups: set[str] = set()  # of these, which may stand for more than have appeared
-        self.is_backup_shared = (
-            False  # did others have the same to load, before there was a cluster?
-        )
+        self._unheard: dict[str, str] = {}  # why each silent address did not answer
+        self._names: set[str] = set()  # listed names under which other nodes were found
+        self._groups: set[str] = set()  # listed names behind which more nodes may appear
+        self.is_backup_shared = False  # another node was started with the same backup
 
     def answer(self) -> Answer:
-        """What this node tells others that ask it meanwhile."""
+        """This node's answer to probes while it is still looking."""
         return self._me
 
     def invite(self, address: str) -> None:
-        """A member of a cluster at `address` wants this node in: ask there too."""
+        """Also probe `address`, where a cluster member has invited this node."""
         entry = ("", address)
         if entry not in self._ensemble and len(self._ensemble) < MEMBERS_MAX:
             self._ensemble.append(entry)
 
     async def run(self) -> Join | Found:
-        """Return once a cluster accepted this node (Join), or it is this node's to found.
+        """Return Join once a cluster has accepted this node, or Found if it should create one.
 
-        Raises StartError when a cluster refuses it for good.
+        Raises StartError if a cluster refuses it permanently.
         """
         while True:
             answers, given = await self._ask_all()
@@ -302,9 +302,9 @@ class Joiner:
             self._unheard[text] = str(error)
             return {text: None}
         heard = await asyncio.gather(*(self._probe(address, text) for address in addresses))
-        if nid:  # one node by name: a name with several addresses is still one node
+        if nid:  # an entry with an id is one node, however many addresses it has
             return {text: next((answer for answer in heard if answer is not None), None)}
-        # The same machines may have an address of IPv4 and one of IPv6, and listen on one of them.
+        # A machine may have both an IPv4 and an IPv6 address, and listen on only one.
         families = {":" in at.host for at, a in zip(addresses, heard, strict=True) if a is not None}
         found: dict[str, Answer | None] = {}
         for address, answer in zip(addresses, heard, strict=True):
@@ -314,7 +314,7 @@ class Joiner:
         return found
 
     def _look_at_name(self, text: str, answers: Sequence[Answer]) -> None:
-        """May `text` stand for more nodes than those that have answered?"""
+        """Record whether more nodes may appear behind the name `text`."""
         others = [a for a in answers if not _is_same(self._me, a)]
         if others:
             self._names.add(text)
@@ -331,12 +331,12 @@ class Joiner:
     async def _probe(self, address: Address, listed: str) -> Answer | None:
         try:
             return read_answer(await ask(address, "PROBE", {}, PROBE_SECONDS_MAX, self._door))
-        except RaftException as error:  # not there yet, still starting, or no node of ours
+        except RaftException as error:  # not up yet, still starting, or not a pyraft-fast node
             self._unheard[str(address)] = self._unheard[listed] = str(error)
             return None
 
     async def _join(self, verdict: Join) -> str:
-        """Ask to be added; the empty string when this node is a member now, else why not yet."""
+        """Ask to be added. Returns "" on success, or else the reason for the delay."""
         args: dict[str, object] = {
             "cluster": verdict.cluster,
             "nid": self._me.nid,
@@ -373,7 +373,7 @@ async def ask_leader(
     seconds: float,
     door: Door | None = None,
 ) -> dict[str, object]:
-    """`ask_any`, following answers that name the leader instead. Raises as `ask` does."""
+    """Like `ask_any`, but follow redirects to the leader."""
     for _ in range(REDIRECTS_MAX):
         value = await ask_any(address, op, args, seconds, door)
         leader = value.get("redirect")

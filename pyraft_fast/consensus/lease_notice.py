@@ -1,8 +1,8 @@
-"""The leader's lease, shown to the serving side so that its reads need not ask for it.
+"""Publish the leader's lease in shared memory, so that lease reads need no round trip.
 
-It is shown while somebody reads by it, anew in every turn and before anything of that turn leaves
-the node: so nobody can have been told of a commit that the lease shown here does not cover yet, nor
-of a vote, a transfer or a membership that ends it (`core.leases`).
+While clients use lease reads, the lease is refreshed in every turn before any message leaves the
+node. So no other node can learn of a commit that the published lease does not cover, or of a vote,
+transfer or membership that ends it (`core.leases`).
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from typing import Final
 from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.reads import NOT_SHOWN
 
-WANTED_TICKS: Final = 1000  # that it is shown after a read asked by the pipe; then one asks again
+WANTED_TICKS: Final = 1000  # how long to keep publishing after a lease read came through the pipe
 
 
 class LeaseNotice:
-    """What the serving side sees of the lease. `post` puts its words into the shared memory."""
+    """The lease as the serving process sees it. `post` writes it to shared memory."""
 
     def __init__(self, raft: Raft, post: Callable[[int, int, int], None]) -> None:
         self._raft = raft
@@ -27,19 +27,19 @@ class LeaseNotice:
 
     @property
     def is_wanted(self) -> bool:
-        """Whether somebody has read by lease lately."""
+        """Whether there was a lease read recently."""
         return self._ticks_left > 0
 
     def want(self) -> None:
-        """Somebody reads by lease."""
+        """Record a lease read."""
         self._ticks_left = WANTED_TICKS
 
     def tick(self, count: int) -> None:
-        """So many ticks have passed."""
+        """Advance by `count` ticks."""
         self._ticks_left = max(self._ticks_left - count, 0)
 
     def show(self) -> None:
-        """Let the lease be seen as it is now."""
+        """Publish the current lease if it has changed."""
         if self._ticks_left or self._shown is not NOT_SHOWN:
             raft = self._raft
             lease = raft.reads.by_lease_now(raft) if self._ticks_left else NOT_SHOWN

@@ -1,8 +1,8 @@
-"""One node's consensus from start to end: find or found its cluster, then run as a member.
+"""The life cycle of a node's consensus: join or create a cluster, then run as a member.
 
-States: starting (files are read), looking (no cluster yet; only questions are answered), running,
-ending. The serving side may speak at any time; what it sends before there is a cluster is dropped,
-as it is told RESEND later.
+The node reads its files, looks for a cluster if it has none (answering only probes), runs, and
+shuts down. The serving process may send messages at any time. Batches that arrive before there is a
+cluster are dropped, and requested again later with RESEND.
 """
 
 from __future__ import annotations
@@ -68,23 +68,23 @@ class Parent(Serving, Protocol):
     """What the node tells the serving process."""
 
     def ready(self, info: dict[str, object]) -> None:
-        """The node's identity is settled; load the snapshot if any, then say what is applied."""
+        """Report the node's identity and snapshot. The serving process replies with APPLIED."""
         ...
 
     def done(self, request_id: int, value: object, code: str, text: str) -> None:
-        """The answer to a request; `code` is "" when it went well."""
+        """Answer a request. `code` is "" on success."""
         ...
 
     def log(self, level: int, text: str) -> None:
-        """One line for the log."""
+        """Log a message."""
         ...
 
     def digests(self, nid: str, note: bytes) -> None:
-        """A note from the guard of member `nid`."""
+        """Deliver a note from the divergence guard of member `nid`."""
         ...
 
     def fatal(self, error: BaseException) -> None:
-        """The node must not go on."""
+        """Report a fatal error and exit."""
         ...
 
 
@@ -106,7 +106,7 @@ class Node:
         self._slot = slot
         self._identity = Identity(0, settings.nid, settings.addr, 0)
         loop = asyncio.get_running_loop()
-        # Where commits are told at once, answers wait for what followers have applied.
+        # With commit_at_once, answers wait for followers to apply entries, so never delay them.
         later = None if settings.commit_at_once else partial(loop.call_later, LAZY_SECONDS)
         self._publisher = Publisher(ring, wake_serving, later)
         self._applied: int | None = None
@@ -190,7 +190,7 @@ class Node:
         )
 
     def _run(self, recovered: recovery.Recovered) -> None:
-        """The files are read: become a running member."""
+        """Become a running member, now that the files have been read."""
         settings = self._settings
         for note in recovered.notes:
             self.log(logging.WARNING, note)
@@ -234,7 +234,7 @@ class Node:
             self._publisher.begin(self._applied, identity.incarnation)
 
     def _drive(self, driver: Driver) -> None:
-        """From now on `driver` is this node, and called for frames and batches directly."""
+        """Route frames and batches straight to `driver` from now on."""
         self._driver = driver
         self.peer_frame = driver.peer_frame  # type: ignore[method-assign]
         self.look = driver.wake  # type: ignore[method-assign]
@@ -253,59 +253,59 @@ class Node:
             }
         )
 
-    # The serving side speaks
+    # Messages from the serving process
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> None:
-        """A batch of the serving side that did not go through the slot."""
+        """Propose a batch that came through the pipe instead of the slot."""
         if self._driver is not None:
             self._driver.intake.propose(start, batch, count, payload)
 
     def look(self) -> None:
-        """The serving side has rung: a batch lies in the slot, or there is room in the ring."""
+        """Handle the doorbell: the slot has a batch or the ring has room. Replaced in `_drive`."""
 
     def read(self, context: int, by_lease: bool) -> None:
-        """A read of the serving side waits for its index."""
+        """Request a read index."""
         if self._driver is not None:
             self._driver.read(context, by_lease)
 
     def applied(self, index: int) -> None:
-        """The serving side has everything up to `index`."""
+        """Note that the serving process has applied everything up to `index`."""
         self._applied = index
         if self._driver is not None:
             self._publisher.begin(index, self._identity.incarnation)
             self._driver.wake()
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
-        """The serving side wrote a snapshot."""
+        """Adopt a snapshot that the serving process wrote."""
         if self._driver is not None:
             self._driver.snapshot_taken(path, index, term)
 
     def fetch(self, index: int) -> None:
-        """The serving side cannot apply this entry; other nodes have."""
+        """Fetch a snapshot that includes an entry the serving process cannot apply."""
         if self._driver is not None:
             self._driver.fetching.want(index)
 
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
-        """The serving side knows which time it is."""
+        """Adjust the cluster clock."""
         if self._driver is not None:
             self._driver.set_clock(follows_wall, advance_ms)
 
     def attend(self, is_so: bool) -> None:
-        """Whether clients of this node wait for what others write."""
+        """Set whether clients of this node are waiting for other nodes' writes."""
         self._publisher.attends = is_so
         if self._driver is not None:
             self._driver.raft.attends = is_so
 
     def change(self, request_id: int, op: str, nid: str, addr: str) -> None:
-        """A membership change is asked for; DONE follows."""
+        """Change the membership, and answer with DONE."""
         self._answer_later(request_id, self._control.change(op, nid, addr))
 
     def transfer(self, request_id: int, nid: str) -> None:
-        """The leadership is to move; DONE follows."""
+        """Transfer leadership, and answer with DONE."""
         self._answer_later(request_id, self._control.transfer(nid))
 
     def status(self, request_id: int) -> None:
-        """The serving side wants figures for INFO; DONE follows at once."""
+        """Answer at once with the figures for INFO."""
         disk = self._disk
         value: dict[str, object] = {"role": "joining", "cluster": 0}
         if self._driver is not None and disk is not None:
@@ -317,7 +317,7 @@ class Node:
         self._parent.done(request_id, value, "", "")
 
     def digests(self, nid: str, note: bytes) -> None:
-        """A note of the serving side's guard for other members."""
+        """Send a note from our serving process to other members."""
         if self._driver is not None:
             self._driver.readiness.sent(note)
             send_note(self.links, self._driver.raft.membership, nid, note)
@@ -337,7 +337,7 @@ class Node:
             self._parent.done(request_id, None, error.code, str(error))
 
     def describe(self) -> str:
-        """The state in a line, for the text of a fatal error."""
+        """Summarize the state in one line, for a fatal error."""
         if self._driver is None:
             return f"node {self._identity.nid}, looking for its cluster"
         raft = self._driver.raft
@@ -347,14 +347,14 @@ class Node:
             f"{self._publisher.published}"
         )
 
-    # End
+    # Shutdown
 
     def leave(self, request_id: int, hands_over: bool) -> None:
-        """The serving side stops; DONE follows when it has all that there will be."""
+        """Start shutting down. DONE follows once the last entry is published."""
         self._answer_later(request_id, self._leave(hands_over))
 
     async def _leave(self, hands_over: bool) -> None:
-        """Hand over the leadership if this node has it, and part from the others."""
+        """Hand over leadership if this node has it, and disconnect from the others."""
         self._is_ending = True
         driver = self._driver
         if hands_over and driver is not None and driver.raft.role == Role.LEADER:
@@ -370,9 +370,9 @@ class Node:
                 await driver.changed()
 
     async def shut_down(self) -> None:
-        """Finish what goes to the disk, alone.
+        """Leave, and finish pending disk writes.
 
-        Bounded: takes at most about 1.5 s, and 0.25 s behind `leave`.
+        Takes at most about 1.5 s, or 0.25 s after `leave`.
         """
         if not self._is_ending:
             await self._leave(True)
@@ -383,21 +383,21 @@ class Node:
             if not self._disk.stop(DISK_STOP_SECONDS_MAX):
                 self.log(logging.WARNING, "the disk did not finish in time")
 
-    # The host of links
+    # PeerHost
 
     @property
     def settings(self) -> Settings:
-        """What this node was told at start."""
+        """The settings that this node was started with."""
         return self._settings
 
     @property
     def identity(self) -> Identity:
-        """This node as it is known now."""
+        """This node's current identity."""
         return self._identity
 
     @property
     def life(self) -> Life:
-        """This process, and where its log ends."""
+        """This node's start numbers and last index."""
         recovered, driver = self._recovered, self._driver
         if recovered is None or driver is None:
             return Life()
@@ -406,7 +406,7 @@ class Node:
         return Life(recovered.start, recovered.before, last)
 
     def judge(self, hello: Hello) -> Refusal | None:
-        """May this caller open a link?"""
+        """Return why this caller may not open a link, or None if it may."""
         driver = self._driver
         identity = self._identity if driver is not None else self._identity._replace(cluster=0)
         removed = () if driver is None else driver.raft.committed_membership.removed
@@ -421,7 +421,7 @@ class Node:
             self._driver.caller_up(caller)
 
     def peer_frame(self, caller: Identity, frame: Frame) -> None:
-        """A frame from a member, lost while this is none; later the driver's own is called."""
+        """Drop a frame, since this node is not a member yet. Replaced in `_drive`."""
 
     def peer_part(self, caller: Identity) -> None:
         """Part of a frame from a member."""
@@ -473,14 +473,14 @@ class Node:
         return Answer(me.nid, me.addr, me.incarnation, me.cluster, False, out, (), leader)
 
     def log(self, level: int, text: str) -> None:
-        """One line for the log."""
+        """Log a message."""
         self._parent.log(level, text)
 
     def crash(self, error: BaseException) -> None:
-        """Something that must stop the process."""
+        """Stop the process because of `error`."""
         self._parent.fatal(error)
 
-    # What control asks of the running member
+    # For `Control`
 
     @property
     def cluster(self) -> int:
@@ -501,22 +501,22 @@ class Node:
 
     @property
     def is_leader(self) -> bool:
-        """Does this node lead?"""
+        """Whether this node is the leader."""
         return self.raft.role == Role.LEADER
 
     @property
     def is_agreed(self) -> bool:
-        """Does the log hold what release 02851c3 cannot apply?"""
+        """Whether the log has entries that release 02851c3 cannot apply."""
         return self._driver is not None and not self._driver.clock.follows_wall
 
     @property
     def leader_nid(self) -> str:
-        """Who leads, "" when that is not known."""
+        """The leader's id, or "" if unknown."""
         return self.raft.leader
 
     @property
     def leader_addr(self) -> str:
-        """Where the leader is, "" when that is not known."""
+        """The leader's address, or "" if unknown."""
         return "" if self._driver is None else self._driver.address_of(self.raft.leader)
 
     @property
@@ -526,23 +526,23 @@ class Node:
 
     @property
     def committed_membership(self) -> Membership:
-        """The newest membership that is certain."""
+        """The newest committed membership."""
         return self.raft.committed_membership
 
     @property
     def commit(self) -> int:
-        """Everything up to this index is certain."""
+        """The commit index."""
         return self.raft.log.commit
 
     def propose_change(self, op: str, nid: str, addr: str, incarnation: int) -> int:
-        """Propose a membership change; the index that makes it certain. Raises as the core."""
+        """Call `Raft.propose_change` and schedule a turn."""
         now_ms = 0 if self._driver is None else self._driver.clock.now()
         index = self.raft.propose_change(op, nid, addr, incarnation, now_ms)
         self._wake()
         return index
 
     def begin_transfer(self, nid: str) -> None:
-        """Begin to hand the leadership to `nid`, or to whom is best if "". Raises."""
+        """Call `Raft.transfer` and schedule a turn."""
         self.raft.transfer(nid or None)
         self._wake()
 
@@ -569,7 +569,7 @@ class Node:
 
 
 def make_raft(settings: Settings, recovered: recovery.Recovered, rng: random.Random) -> Raft:
-    """The core of a recovered node."""
+    """Build the Raft core of a recovered node."""
     wal, snapshot = recovered.wal, recovered.snapshot
     place = (0, 0) if snapshot is None else (snapshot.index, snapshot.term)
     log = RaftLog(wal, wal.first, wal.last, recovered.last_term, place, recovered.configs)

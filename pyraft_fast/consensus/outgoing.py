@@ -1,7 +1,7 @@
-"""The link to another member: one outgoing connection, dialled for ever by a task of its own.
+"""The link to another member: one outgoing connection, which a task keeps redialling.
 
-A member may move: besides the address in the membership a link tries the address with which that
-node last called here, and the ones given as hints at start.
+A member may move. So besides the address in the membership, a link tries the one from that node's
+latest greeting and any hints found at startup.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ SAME_TROUBLE_SECONDS: Final = 30.0  # one log line per link and reason in this t
 
 
 class _Channel(Answers):
-    """The connection under a link: reads the answer to the greeting, then only watches."""
+    """A link's connection. It reads the answer to the greeting, and then waits for the close."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -62,7 +62,7 @@ def _read_welcome(kind: int, header: object) -> Refusal | None:
 
 
 class PeerLink:
-    """The way to one member. What is to be sent goes to its `outlet`."""
+    """The link to one member. Frames are sent through its `outlet`."""
 
     def __init__(self, host: PeerHost, target: Target, rng: random.Random) -> None:
         self.target = target
@@ -76,11 +76,11 @@ class PeerLink:
         self._task.add_done_callback(self._ended)
 
     def kick(self) -> None:
-        """Dial now instead of waiting for the next attempt (the peer was just heard of)."""
+        """Dial now instead of waiting for the next attempt, because the peer is known to be up."""
         self._kick.set()
 
     def close(self) -> None:
-        """End the link and its dialling. What was sent still leaves, or the system gives it up."""
+        """Stop dialling and close the link. Queued data are still sent if possible."""
         self._task.cancel()
         transport = self.outlet.shut()
         if transport is not None:
@@ -102,7 +102,8 @@ class PeerLink:
                 began = loop.time()
                 if await self._dial(address):
                     attempt = 0
-                    if loop.time() - began > BACKOFF_SECONDS_MAX:  # else it may be cut each time
+                    # Short-lived links keep backing off.
+                    if loop.time() - began > BACKOFF_SECONDS_MAX:
                         backoff = BACKOFF_SECONDS_MIN
             except (Unreachable, ProtocolError) as error:
                 self._trouble.say(logging.INFO, f"no link to {self.target.nid}: {error}")
@@ -116,10 +117,10 @@ class PeerLink:
                 continue
 
     async def _dial(self, address: str) -> bool:
-        """One attempt at each place `address` stands for, until a link is up; True at its end.
+        """Try each IP of `address` until a link is up, and return True when that link ends.
 
-        A name may have addresses on which nobody listens, of IPv6 beside IPv4. Raises what was
-        wrong with the last place.
+        A name may have IPs that nothing listens on, such as IPv6 next to IPv4. If all fail, the
+        last error is raised.
         """
         trouble: Unreachable | ProtocolError | None = None
         for client_address in await look_up(address):
@@ -133,7 +134,7 @@ class PeerLink:
         return False
 
     async def _call(self, client_address: Address) -> bool:
-        """Connect and greet, and live as long as the link does; False where it is refused."""
+        """Connect, greet, and wait until the link closes. Returns False if it is refused."""
         transport, channel = await connect(
             _Channel(), client_address, self._host.door, self.target.nid
         )
@@ -143,7 +144,7 @@ class PeerLink:
             await self._live(transport, channel)
             return True
         finally:
-            if not transport.is_closing():  # else what was sent last is on its way
+            if not transport.is_closing():  # otherwise let the last frames drain
                 transport.abort()
 
     async def _greet(self, transport: asyncio.Transport, channel: _Channel) -> bool:
@@ -177,7 +178,7 @@ class PeerLink:
                 self._host.link_down(self.target.nid)
 
     def _cut(self) -> None:
-        """Of the outlet: its queue is full, and nothing leaves."""
+        """Drop the link because its queue is full and not draining."""
         self._host.log(
             logging.WARNING, f"link to {self.target.nid} cut: it does not read what it is sent"
         )

@@ -1,7 +1,7 @@
-"""The sending half of a link: frames leave at once or wait in a bounded queue, never a sender.
+"""The sending half of a link. Frames leave at once or wait in a bounded queue; senders never wait.
 
-The queue is the transport's buffer. Past PEER_QUEUE_BYTES_MAX it takes no more, and where none of
-that leaves for STUCK_SECONDS the link is to be cut.
+The queue is the transport's buffer. Beyond PEER_QUEUE_BYTES_MAX it accepts no more frames. If it
+then makes no progress for STUCK_SECONDS, the link is dropped.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from pyraft_fast.limits import PEER_QUEUE_BYTES_MAX
 
-STUCK_SECONDS: Final = 2.0  # a full queue of which nothing leaves for so long
+STUCK_SECONDS: Final = 2.0  # how long a full queue may go without progress
 
 
 class Target(NamedTuple):
@@ -24,16 +24,16 @@ class Target(NamedTuple):
 
 
 class Outlet:
-    """What goes to one member, over the connection that its link has at the moment.
+    """Sends frames to one member over the link's current connection.
 
-    `on_stuck` is called when a frame finds a queue of which nothing leaves.
+    `on_stuck` is called when a frame finds the queue full and not draining.
     """
 
     def __init__(self, on_stuck: Callable[[], None]) -> None:
         self._on_stuck = on_stuck
         self._transport: asyncio.Transport | None = None
-        self._given = 0  # bytes of the frames that had to wait
-        self._stuck = (-1, 0.0)  # how many of them had left, and when, as a frame found no room
+        self._given = 0  # total bytes of frames that were queued
+        self._stuck = (-1, 0.0)  # (moved bytes, time) when a frame found the queue full
 
     def open(self, transport: asyncio.Transport) -> None:
         """Send over this connection from now on."""
@@ -42,7 +42,7 @@ class Outlet:
         self._transport = transport
 
     def shut(self) -> asyncio.Transport | None:
-        """Send no more; returns the connection, for the caller to end, if there was one."""
+        """Stop sending. Returns the connection, if any, for the caller to close."""
         transport, self._transport = self._transport, None
         return transport
 
@@ -56,16 +56,16 @@ class Outlet:
         return 0 if self._transport is None else self._transport.get_write_buffer_size()
 
     def moved_bytes(self) -> int:
-        """How many bytes of those that had to wait have left so far; it grows while any leave.
+        """A counter that grows as queued bytes are sent.
 
-        0 while the link is down: what was queued when it broke has not left.
+        It is 0 while the link is down, so that a discarded queue does not count as progress.
         """
         return 0 if self._transport is None else self._given - self.queued_bytes()
 
     def send(self, parts: Sequence[bytes]) -> bool:
         """Queue one frame, given as its pieces; False when the link is down or has no room."""
         transport = self._transport
-        if transport is None or transport.is_closing():  # its end is noticed in a moment
+        if transport is None or transport.is_closing():  # the link will notice shortly
             return False
         if transport.get_write_buffer_size() > PEER_QUEUE_BYTES_MAX:
             self._look_if_stuck()
@@ -76,7 +76,7 @@ class Outlet:
         return True
 
     def _look_if_stuck(self) -> None:
-        """A frame found no room: does the peer read at all?"""
+        """Call `on_stuck` if the peer has stopped reading from a full queue."""
         now, moved = asyncio.get_running_loop().time(), self.moved_bytes()
         if moved != self._stuck[0]:
             self._stuck = (moved, now)

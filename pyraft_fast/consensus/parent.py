@@ -1,8 +1,7 @@
-"""The pipe to the serving process: its messages become calls, ours become frames.
+"""The pipe to the serving process: incoming messages become calls, and calls become messages.
 
-The serving process is this one's reason to live: when it is gone (the pipe ends, or another process
-is this one's parent) this one ends at once, without ceremony, because the log on disk is all that
-matters and it is always in order.
+If the serving process dies (the pipe closes, or our parent changes), this process exits at once. No
+cleanup is needed, because the log on disk is always consistent.
 """
 
 from __future__ import annotations
@@ -17,9 +16,9 @@ from pyraft_fast.errors import ConfigError, ProtocolError, RaftException, StartE
 from pyraft_fast.limits import MIB
 from pyraft_fast.link import pipe
 
-ORPHAN_SECONDS: Final = 0.25  # between looks at whose child this is
+ORPHAN_SECONDS: Final = 0.25  # between checks of the parent's pid
 LAST_WORDS_SECONDS: Final = 0.1  # for a FATAL message to leave
-UNREAD_BYTES_MAX: Final = 1 * MIB  # by the serving process; behind more, notes are lost
+UNREAD_BYTES_MAX: Final = 1 * MIB  # beyond this backlog in the pipe, notes are dropped
 EXIT_ORPHAN: Final = 3
 EXIT_CONFIG: Final = 2
 EXIT_FAILURE: Final = 1
@@ -44,11 +43,11 @@ class Served(Protocol):
 
 
 class ParentPipe(asyncio.BufferedProtocol):
-    """This process' end of the pipe.
+    """This process's end of the pipe.
 
-    `on_start` gets the settings of the first message and returns who serves the others;
-    `on_shutdown` is called for the last one. `describe` gives the state for a FATAL text, and
-    `hear` tells the serving side how many bytes were read and taken.
+    `on_start` receives the settings from the first message, and returns the object that handles the
+    rest. `on_shutdown` is called for the last message. `describe` summarizes the state for a fatal
+    error. `hear` tells the serving process how many bytes have been read and processed.
     """
 
     def __init__(
@@ -67,7 +66,7 @@ class ParentPipe(asyncio.BufferedProtocol):
         self._served: Served | None = None
         self._is_failing = False
 
-    # The pipe as asyncio sees it
+    # asyncio protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -88,7 +87,7 @@ class ParentPipe(asyncio.BufferedProtocol):
                 self._take(message)
         except Exception as error:
             self.fatal(error)
-        self._hear(nbytes)  # last: what is in the slot from now on is behind a batch that came
+        self._hear(nbytes)  # last, so that batches in the slot cannot overtake these
 
     def _take(self, message: pipe.Message) -> None:
         if self._is_failing:
@@ -117,7 +116,7 @@ class ParentPipe(asyncio.BufferedProtocol):
         elif isinstance(message, pipe.Digests):
             served.digests(message.nid, message.note)
         elif isinstance(message, pipe.Shutdown):
-            served.look()  # a turn for what lies in the slot comes before the end
+            served.look()  # empty the slot first
             self._on_shutdown()
         else:
             self._take_request(served, message)
@@ -130,7 +129,7 @@ class ParentPipe(asyncio.BufferedProtocol):
         elif isinstance(message, pipe.Status):
             served.status(message.request_id)
         elif isinstance(message, pipe.Leave):
-            served.look()  # a turn for what lies in the slot comes before that
+            served.look()  # empty the slot first
             served.leave(message.request_id, message.hands_over)
         else:
             raise ProtocolError(f"{type(message).__name__} is not for this process")
@@ -139,7 +138,7 @@ class ParentPipe(asyncio.BufferedProtocol):
         if self._transport is not None:
             self._transport.write(pipe.encode(message))
 
-    # What the node tells
+    # Messages to the serving process
 
     def ready(self, info: dict[str, object]) -> None:
         """See node.Parent."""
@@ -170,11 +169,11 @@ class ParentPipe(asyncio.BufferedProtocol):
         self._send(pipe.Done(request_id, value, code, text))
 
     def log(self, level: int, text: str) -> None:
-        """One line for the log of the node."""
+        """Log a message through the serving process."""
         self._send(pipe.Log(level, text))
 
     def fatal(self, error: BaseException) -> None:
-        """Say why this process must not go on, and end it."""
+        """Report why this process cannot continue, and exit."""
         if self._is_failing:
             return
         self._is_failing = True

@@ -1,7 +1,7 @@
-"""Links to the other members: one each, never waited for.
+"""The outgoing links to the other members, one per member.
 
-Messages are dropped when a link is down, because Raft sends again; what this module promises is
-that a slow, dead or lying peer costs the others nothing.
+Sending never blocks. Messages are dropped while a link is down, because Raft retries them. A slow,
+dead or misbehaving peer therefore does not affect the others.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class PeerLinks:
         self._host = host
         self._rng = rng
         self._links: dict[str, PeerLink] = {}
-        self._outlets: dict[str, Outlet] = {}  # of these
+        self._outlets: dict[str, Outlet] = {}  # the outlet of each link
         self._hints: dict[str, str] = {}
 
     def follow(self, targets: Iterable[Target]) -> None:
@@ -46,7 +46,7 @@ class PeerLinks:
             self._give_hint(link)
 
     def hint(self, nid: str, addr: str) -> None:
-        """Node `nid` was heard of at `addr`: try that address first, and now."""
+        """Dial node `nid` now, trying `addr` first."""
         self._hints[nid] = addr
         link = self._links.get(nid)
         if link is not None:
@@ -73,12 +73,12 @@ class PeerLinks:
         return 0 if outlet is None else outlet.queued_bytes()
 
     def moved_bytes(self, nid: str) -> int:
-        """Bytes of those that had to wait for `nid` that have left; it grows while any leave."""
+        """A counter that grows as bytes queued for `nid` are sent."""
         outlet = self._outlets.get(nid)
         return 0 if outlet is None else outlet.moved_bytes()
 
     def close(self) -> None:
-        """End all links."""
+        """Close all links."""
         for link in self._links.values():
             link.close()
         self._links.clear()

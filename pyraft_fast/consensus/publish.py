@@ -1,17 +1,19 @@
-"""The ring's writing side: committed entries in order, snapshots where the log begins too late.
+"""Publish committed entries to the ring in order, with a snapshot where the log has a gap.
 
-The log decides, the ring only delivers: this remembers up to which index the ring has taken
-entries, and goes on there when the reader has made room. It never waits, and it never skips: the
-next thing in the ring is the entry behind the last one, or a snapshot that contains it. The file of
-such a snapshot must be there until the reader has loaded it, however long it stands still; so it is
-remembered (`named`), and there is one at a time.
+The log is the source of truth, and the ring only delivers it. The publisher remembers the last
+index that the ring accepted, and continues from there when there is room. It never waits and never
+skips: the next record is always the next entry, or a snapshot that includes it. That snapshot's
+file must survive until the reader has loaded it, however long that takes. So its path is kept in
+`named`, and only one is outstanding at a time.
 
-The reader is woken at once for what somebody at this node waits for: entries of its own clients,
-answers to reads. What other nodes' clients wrote may lie for a few milliseconds, so that a busy
-follower applies a hundred commands at a time instead of ten; its reads ask for an index anyway.
-Where clients of this node wait for what others write (`BLPOP`, `SUBSCRIBE`), that wakes the reader
-at once, too. But entries with many commands come under load, one behind the other: of these the
-first wakes it, and the next ones gather for those milliseconds.
+When the reader is woken depends on who is waiting:
+
+- Entries from this node's own clients, and answers to reads, wake it at once.
+- Other nodes' entries may wait a few milliseconds, so that a busy follower applies a hundred
+  commands at a time instead of ten. Reads are not affected, because they ask for an index.
+- If local clients wait for other nodes' writes (`BLPOP`, `SUBSCRIBE`), those wake it at once too.
+  But entries with many commands indicate load. The first of them wakes the reader, and the
+  following ones accumulate for those few milliseconds.
 """
 
 from __future__ import annotations
@@ -25,13 +27,13 @@ from pyraft_fast import _entry
 from pyraft_fast.errors import broken, check
 
 READ_BYTES_MAX: Final = 4 * 1024 * 1024  # entries fetched from the log at once
-LAZY_SECONDS: Final = 0.01  # that entries nobody waits for may lie in the ring
-LAZY_BYTES_MAX: Final = 256 * 1024  # of them
-CROWD_MIN: Final = 8  # commands of an entry that is taken for one of many
+LAZY_SECONDS: Final = 0.01  # how long non-urgent entries may wait in the ring
+LAZY_BYTES_MAX: Final = 256 * 1024  # how many bytes of them may accumulate
+CROWD_MIN: Final = 8  # an entry with this many commands indicates load
 
 
 class Record(Protocol):
-    """What is published of an entry."""
+    """The parts of an entry that the publisher needs."""
 
     @property
     def index(self) -> int: ...
@@ -43,15 +45,15 @@ class RingWriter(Protocol):
     """The writing half of the ring."""
 
     def publish(self, record: bytes, /) -> bool:
-        """False when there is no room now; then it is called again with the same object."""
+        """Return False if the ring is full. The caller then retries with the same object."""
         ...
 
     def wake_needed(self) -> bool:
-        """Does the reader sleep?"""
+        """Whether the reader is asleep."""
         ...
 
     def post(self, first: int, second: int, third: int, /) -> None:
-        """Put three words where the reader looks at them when it likes."""
+        """Store three words that the reader can look up at any time."""
         ...
 
 
@@ -63,7 +65,7 @@ class Source(Protocol):
         ...
 
     def read_entries(self, lo: int, hi: int, bytes_max: int) -> Sequence[Record]:
-        """Entries from `lo`, before `hi`: at least one, then as many as `bytes_max` allows."""
+        """Read entries in [lo, hi): at least one, and then as many as fit in `bytes_max`."""
         ...
 
     def snapshot_place(self) -> SnapshotPlace:
@@ -73,7 +75,7 @@ class Source(Protocol):
 
 @dataclass(frozen=True)
 class SnapshotPlace:
-    """A snapshot as the serving side needs it to load it."""
+    """What the serving process needs to load a snapshot."""
 
     path: str
     index: int
@@ -81,9 +83,9 @@ class SnapshotPlace:
 
 
 class Publisher:
-    """Delivers to the serving side what is committed.
+    """Delivers committed entries to the serving process.
 
-    `later` calls what it is given in LAZY_SECONDS; without it everything is urgent.
+    `later` schedules a call after LAZY_SECONDS. Without it, every record wakes the reader at once.
     """
 
     def __init__(
@@ -95,22 +97,22 @@ class Publisher:
         self._ring = ring
         self._wake = wake
         self._later = later
-        self._origin = 0  # of what this node's clients wrote
-        self._published: int | None = None  # None until the serving side said what it has
-        self.named = ""  # path of the snapshot that the serving side was told of and has not loaded
-        self._again: SnapshotPlace | None = None  # what to go on behind, wherever that was
+        self._origin = 0  # identifies entries from this node's clients
+        self._published: int | None = None  # None until the first APPLIED
+        self.named = ""  # path of a snapshot that was announced and is not loaded yet
+        self._again: SnapshotPlace | None = None  # a snapshot to resume from; see `go_back`
         self._blocked: bytes | None = None  # the record that found no room
-        self._answers: deque[bytes] = deque()  # of reads
-        self._lazy_bytes = 0  # published and not told
-        self._is_urgent = False  # somebody waits for something published
-        self._awaited = 0  # index that reads have been given
-        self.attends = False  # somebody waits for what other nodes' clients write
-        self._is_late = False  # `_tell_late` will be called
+        self._answers: deque[bytes] = deque()  # answers to reads
+        self._lazy_bytes = 0  # published without waking the reader
+        self._is_urgent = False  # a client is waiting for a published record
+        self._awaited = 0  # the highest read index handed out
+        self.attends = False  # clients are waiting for other nodes' writes
+        self._is_late = False  # `_wake_late` is scheduled
         self.post = ring.post
 
     @property
     def published(self) -> int:
-        """Index up to which the ring took entries; 0 before the serving side is ready."""
+        """The last index given to the ring, or 0 before the serving process is ready."""
         return self._published or 0
 
     @property
@@ -119,9 +121,9 @@ class Publisher:
         return self._blocked is not None
 
     def begin(self, applied: int, origin: int) -> None:
-        """The serving side, `origin`, has everything up to `applied`; publish from there on.
+        """Start publishing after `applied` to the serving process, whose origin is `origin`.
 
-        Later it says so again when it has loaded the snapshot that was named.
+        Called again whenever that process has loaded the `named` snapshot.
         """
         check(self._published is None or self.named, "the serving side says twice", applied)
         self.named = ""
@@ -130,22 +132,22 @@ class Publisher:
             self._published = applied
 
     def go_back(self, place: SnapshotPlace) -> None:
-        """The serving side cannot apply what it was given: it goes on behind this snapshot."""
+        """Resume from this snapshot, because the serving process cannot apply an entry."""
         self._again = place
 
     def add_read(self, context: int, index: int, clock_ms: int) -> None:
-        """A read may be answered once entries up to `index` are applied."""
+        """Queue the answer that a read may run once `index` is applied."""
         self._awaited = max(self._awaited, index)
         self._answers.append(
             _entry.seal(_entry.KIND_READ, index, 0, clock_ms, 0, 0, context, 0, b"")
         )
 
     def add_failed_read(self, context: int) -> None:
-        """A read found no leader; it surely saw nothing."""
+        """Queue the answer that a read found no leader."""
         self._answers.append(_entry.seal(_entry.KIND_READ_FAILED, 0, 0, 0, 0, 0, context, 0, b""))
 
     def pump(self, commit: int, source: Source) -> None:
-        """Publish as much as there is and fits; wake the reader once if anything went in."""
+        """Publish as much as fits, and wake the reader at most once."""
         if self._published is None:
             return
         if self._blocked is None or self._put(self._blocked):
@@ -188,7 +190,7 @@ class Publisher:
         while published < commit:
             if published + 1 < source.first_index():
                 if self.named:
-                    return  # the next one when this is loaded
+                    return  # wait until the previous snapshot is loaded
                 place = source.snapshot_place()
                 check(published < place.index <= commit, "no snapshot fills the gap", published)
                 self._published = published = place.index
@@ -210,7 +212,7 @@ class Publisher:
                 return
 
     def _put(self, record: bytes) -> bool:
-        """True when the ring took `record`; otherwise it is kept and comes first next time."""
+        """Try to publish `record`. If the ring is full, keep it for next time and return False."""
         took = self._ring.publish(record)
         self._blocked = None if took else record
         if not self._is_urgent:

@@ -9,9 +9,9 @@ from pyraft_fast.consensus.identity import Identity, PeerHost
 
 
 class Receiver:
-    """Hands on each frame that comes: to the node once the caller has greeted, to `first` before.
+    """Passes frames to `first` until the caller has greeted, and to the node afterwards.
 
-    `failed` is called with whatever is raised meanwhile.
+    Any exception goes to `failed`.
     """
 
     def __init__(
@@ -28,12 +28,12 @@ class Receiver:
         self._failed = failed
 
     def end(self) -> None:
-        """The connection is over: let go of who listened, and they of this and its buffer."""
+        """Drop the callbacks of a closed connection, so that no cycle keeps its buffer alive."""
         self.is_open = False
         self._first = self._failed = _nobody
 
     def buffer_updated(self, nbytes: int) -> None:
-        """As asyncio.BufferedProtocol has it, for the buffer of `reader`."""
+        """Implement asyncio.BufferedProtocol's method for the buffer of `reader`."""
         try:
             self.reader.buffer_updated(nbytes)
             is_part = True
@@ -52,4 +52,4 @@ class Receiver:
 
 
 def _nobody(_: object) -> None:
-    """Listens no more."""
+    """Do nothing."""

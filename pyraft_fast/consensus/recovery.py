@@ -1,9 +1,9 @@
-"""From the files of a node to a core that goes on where it stopped, or stops with a reason.
+"""Recover a node's state from its files, or explain why it cannot start.
 
-Snapshot and log must join: the log's entries begin at the latest behind the newest valid snapshot.
-A hole between them means that acknowledged entries are gone; then the node must not go on, because
-the others count on its memory. A log that ends before the snapshot, or that disagrees with it,
-held nothing the snapshot does not have, and restarts behind it.
+The log must start no later than right after the newest valid snapshot. A gap means that
+acknowledged entries are gone, and the node must not run, because the others rely on it having them.
+A log that ends before the snapshot, or conflicts with it, has nothing of value and is restarted
+after the snapshot.
 """
 
 from __future__ import annotations
@@ -29,15 +29,15 @@ from pyraft_fast.storage.segments import is_blank
 
 
 class Found(NamedTuple):
-    """What lies in a node's folder at start.
+    """The contents of a node's folder at startup.
 
-    `snapshot` is the newest, or, where a cluster is yet to be found, the backup to begin one with.
+    `snapshot` is the newest one or, for a node without a cluster, the backup to create one from.
     """
 
     log: LogIdentity | None
     snapshot: SnapshotFile | None
     snapshot_cluster: int
-    notes: list[str]  # damaged snapshots that were passed over
+    notes: list[str]  # damaged snapshots that were skipped
 
 
 class Recovered(NamedTuple):
@@ -84,9 +84,10 @@ def _file_of(path: str, meta: snapshots.Meta) -> SnapshotFile:
 
 
 def open_log(settings: Settings, found: Found, start: int = 1) -> Recovered:
-    """Recover a node that has a log; `start` is to number this start, if there was no higher one.
+    """Recover a node that has a log.
 
-    Raises StorageError, DamagedFile, StartError.
+    `start` numbers this run, unless an earlier one was higher. Raises StorageError, DamagedFile or
+    StartError.
     """
     wal, recovered = Wal.open(
         settings.folder, settings.nid, start=start, segment_bytes=settings.segment_bytes
@@ -105,7 +106,7 @@ def open_log(settings: Settings, found: Found, start: int = 1) -> Recovered:
     membership = Membership(cluster)
     if snapshot is not None and snapshot.membership:
         membership = Membership.decode(snapshot.membership)
-    if not found.notes:  # with damaged ones about it is not sure that the newest are the best
+    if not found.notes:  # if some are damaged, the newest may not be the ones to keep
         notes += _prune(settings)
     _forget_backup(settings)
     return Recovered(
@@ -123,7 +124,7 @@ def open_log(settings: Settings, found: Found, start: int = 1) -> Recovered:
 
 
 def _prune(settings: Settings) -> list[str]:
-    """Each crash may leave the snapshot that was being written, and a node may crash often."""
+    """Delete old snapshots. Every crash may leave one behind, and a node may crash often."""
     try:
         snapshots.prune(settings.folder, settings.nid)
     except StorageError as error:
@@ -132,14 +133,14 @@ def _prune(settings: Settings) -> list[str]:
 
 
 def _forget_backup(settings: Settings) -> None:
-    """What was to be loaded is in the cluster, or the cluster had data of its own."""
+    """Delete the backup, which has been loaded or was superseded by the cluster's data."""
     for name in (names.restore_name(settings.nid), names.load_name(settings.nid)):
         with contextlib.suppress(OSError):
             OS_DISK.unlink(names.joined(settings.folder, name))
 
 
 def _set_aside(settings: Settings) -> None:
-    """Snapshots that lie here before the node has a cluster are none of it. Raises StorageError."""
+    """Rename snapshots that predate this node's cluster. Raises StorageError."""
     try:
         for found in names.snapshots(OS_DISK.listdir(settings.folder), settings.nid):
             path = names.joined(settings.folder, found.name)
@@ -161,9 +162,9 @@ class Readable(Protocol):
 def check_joins(
     folder: str, cluster: int, first: int, snapshot: SnapshotFile | None, snapshot_cluster: int
 ) -> None:
-    """A log of `cluster` from index `first` and the snapshot beside it must belong together.
+    """Check that a log of `cluster` starting at `first` belongs with the snapshot.
 
-    Raises StartError for a snapshot of another cluster, DamagedFile for a hole between the two.
+    Raises StartError if the snapshot is from another cluster, and DamagedFile if there is a gap.
     """
     if snapshot is not None and snapshot_cluster not in (0, cluster):
         raise StartError(
@@ -180,7 +181,7 @@ def check_joins(
 
 
 def agrees(wal: Readable, snapshot: SnapshotFile) -> bool:
-    """Does the log go on where the snapshot ends?"""
+    """Whether the log continues from where the snapshot ends."""
     if wal.last < snapshot.index:
         return False
     if wal.first == snapshot.index + 1:
@@ -203,17 +204,16 @@ def discard_blank_log(settings: Settings) -> None:
 def found_cluster(
     settings: Settings, found: Found, cluster: int, incarnation: int, bootstrap: int
 ) -> None:
-    """Make the log of a new cluster with this node as its one voter. Raises StorageError.
+    """Create the log of a new cluster whose only voter is this node. Raises StorageError.
 
-    The first entry is the membership, as if a leader of the term after the snapshot's (term 1
-    without one) had written it.
+    The first entry is the membership. Its term is one more than the snapshot's, or 1 without one.
     """
     _set_aside(settings)
     me = Member(settings.nid, settings.addr, incarnation, VOTER)
     membership = Membership(cluster, (me,), (), bootstrap)
     index = term = time_ms = 0
     if found.snapshot is not None:
-        # At least index 1: what lies before the log must be a snapshot that others can be sent.
+        # Use at least index 1, so that other nodes need the snapshot and are sent it.
         index, term = max(found.snapshot.index, 1), max(found.snapshot.term, 1)
         time_ms = found.snapshot.time_ms
         _adopt_snapshot(settings, found.snapshot, membership, index, term)
@@ -237,7 +237,7 @@ def found_cluster(
 def _adopt_snapshot(
     settings: Settings, snapshot: SnapshotFile, membership: Membership, index: int, term: int
 ) -> None:
-    """Rewrite a snapshot to load, so that it says it is of the new cluster."""
+    """Rewrite a backup as a snapshot of the new cluster."""
     meta = snapshots.read_meta(snapshot.path)
     own = meta._replace(
         cluster=membership.cluster,
@@ -253,9 +253,9 @@ def _adopt_snapshot(
 
 
 def join_cluster(settings: Settings, cluster: int, incarnation: int) -> None:
-    """Make the empty log of a node that a cluster took in. Raises StorageError.
+    """Create the empty log of a node that has joined a cluster. Raises StorageError.
 
-    Its term is 1, not 0, which tells it from a log whose making was interrupted.
+    It starts in term 1 rather than 0, to distinguish it from a log whose creation was interrupted.
     """
     _set_aside(settings)
     wal, _ = Wal.open(

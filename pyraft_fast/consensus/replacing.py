@@ -1,6 +1,6 @@
-"""Removes members that were silent for as long as the settings say, one in each such time.
+"""Remove members that have been silent for `--replace-after`, at most one per such period.
 
-`core.replacement` has the rule. Who comes back after that is told by whomever it calls.
+`core.replacement` has the rule. A node that returns later learns of its removal from any member.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ LOOK_SECONDS: Final = 1.0
 
 
 class Replacer(Protocol):
-    """What is needed of the node."""
+    """What `replace_silent` needs from the node."""
 
     def propose_change(self, op: str, nid: str, addr: str, incarnation: int) -> int: ...
     def log(self, level: int, text: str) -> None: ...
 
 
 async def replace_silent(raft: Raft, node: Replacer, seconds: int) -> None:
-    """Do so while this node leads; returns when it is removed itself."""
+    """Remove silent members whenever this node leads. Returns if this node is removed."""
     silent_ticks = seconds * 1000 // TICK_MS
     removed_tick = raft.ticks - silent_ticks
     while raft.role is not Role.REMOVED:

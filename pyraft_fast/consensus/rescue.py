@@ -1,22 +1,20 @@
-"""A cluster of one out of a survivor's files, when a majority is lost for good.
+"""Build a one-node cluster from a survivor's files after a majority has been lost for good.
 
-Raft has no safe way to go on then: what the lost majority acknowledged and this node never got is
-gone, and what this node has behind its commit index may have been acknowledged or not. So a person
-decides, and this module does what can be done well: every entry that is here is kept and taken as
-committed, and the result is another cluster, with an id of its own, which no member of the old
-one can disturb (`identity.judge_hello` refuses it by that id).
+Raft has no safe way to continue then. Entries that only the lost nodes had are gone, and the
+survivor's uncommitted entries may or may not have been acknowledged. So an operator decides. This
+module keeps every entry and treats it as committed. The result is a new cluster with a new id,
+which old members cannot disturb (`identity.judge_hello` refuses them).
 
-The old log cannot be written on, since its files carry the old id. So a new snapshot and a new log
-are made in a folder beside it, entry by entry, with the same indexes, terms, times and payloads;
-in the membership entries only the cluster's id changes, and that this node was removed for ever,
-should it have been. Behind the last entry come, in a new term, membership entries that remove the
-other members one by one, as a leader would. The node keeps its incarnation and the log goes on
-counting its starts, so its sessions go on too.
+The old files carry the old id, so a new snapshot and log are written to a staging folder. Entries
+keep their indexes, terms, times and payloads. In membership entries the cluster id changes, and any
+tombstone for this node is dropped. Further entries in a new term then remove the other members one
+by one, as a leader would. The node keeps its incarnation and start numbers, so its sessions
+continue.
 
-Crashes: nothing of the old files is touched before the new ones are durable to their last byte and
-a mark says so. From then on files are only renamed, in two steps that the mark tells apart (the old
-ones out into the backup folder, the new ones in), and each may be repeated. A node does not start
-while there is a mark; `finish` goes on from it.
+The process is crash-safe. The old files are untouched until the new ones are durable and a marker
+file says so. After that, files are only renamed: first the old ones into the backup folder, then
+the new ones into place. The marker records which step is due, and both can be repeated. A node
+refuses to start while the marker exists, and `finish` resumes from it.
 """
 
 from __future__ import annotations
@@ -48,11 +46,11 @@ MakeFolder = Callable[[str], None]
 
 
 class Survivor(NamedTuple):
-    """What the files of a node hold. Times are cluster time in milliseconds.
+    """A summary of a node's files. Times are cluster time in milliseconds.
 
-    `commit` is the newest index that this node knows to be committed; `doubtful` counts the entries
-    behind it, `doubtful_commands` the commands in them. `start` is how often the log was opened.
-    `membership` is the newest in log or snapshot, committed or not.
+    `commit` is the last index known to be committed. `doubtful` counts the entries after it, and
+    `doubtful_commands` their commands. `start` is the latest start number. `membership` is the
+    newest in the log or snapshot, committed or not.
     """
 
     folder: str
@@ -71,7 +69,7 @@ class Survivor(NamedTuple):
 
     @property
     def me(self) -> Member | None:
-        """This node in the membership; None where it is not in it."""
+        """This node's entry in the membership, or None."""
         member = self.membership.get(self.identity.nid)
         if member is None or member.incarnation != self.identity.incarnation:
             return None
@@ -84,7 +82,7 @@ class Survivor(NamedTuple):
 
 
 class _LogReader:
-    """The entries of a log that is only read: not a byte of its files changes."""
+    """Reads a log without modifying its files."""
 
     def __init__(self, disk: Disk, log: LogOnDisk) -> None:
         self._disk = disk
@@ -123,7 +121,7 @@ class _LogReader:
 
 
 def list_nodes(folder: str, disk: Disk = OS_DISK) -> list[str]:
-    """The ids of the nodes whose logs or unfinished rescues lie in a folder. Raises StartError."""
+    """The ids of nodes with a log or an unfinished rescue in `folder`. Raises StartError."""
     try:
         listed = disk.listdir(folder)
     except OSError as error:
@@ -133,15 +131,15 @@ def list_nodes(folder: str, disk: Disk = OS_DISK) -> list[str]:
 
 
 def is_unfinished(folder: str, nid: str, disk: Disk = OS_DISK) -> bool:
-    """Was a rescue interrupted after its point of no return? Then `finish` is all to be done."""
+    """Whether a rescue was interrupted after its point of no return, and needs `finish`."""
     return not set(names.recover_marks(nid)).isdisjoint(_listed(disk, folder))
 
 
 def examine(folder: str, nid: str, disk: Disk = OS_DISK) -> Survivor:
-    """What a node's files hold, by the rules of every start. Writes nothing.
+    """Read a node's files as a normal start would, without writing anything.
 
-    Raises StartError when there is nothing to recover, StorageError and DamagedFile when log and
-    snapshot cannot be read or trusted.
+    Raises StartError if there is nothing to recover, and StorageError or DamagedFile if the log or
+    snapshot is unreadable or corrupt.
     """
     log = read_log(disk, folder, nid)
     if log is None:
@@ -205,8 +203,9 @@ def _examine(
 
 
 def plan(survivor: Survivor, cluster: int, addr: str) -> list[Membership]:
-    """The memberships to append, each a lawful step from the one before: in the last, this node is
-    the one member, a voter at `addr`, and all others are removed.
+    """The memberships to append, each a legal step from the previous one.
+
+    In the last, this node is the only member, a voter at `addr`, and all others are removed.
     """
     identity = survivor.identity
     removed = tuple(n for n in survivor.membership.removed if n != identity.incarnation)
@@ -230,7 +229,7 @@ def plan(survivor: Survivor, cluster: int, addr: str) -> list[Membership]:
 
 
 def _without(membership: Membership, member: Member) -> Membership:
-    """Like `with_removed`, for the last voter too: this node comes in its place."""
+    """Like `with_removed`, but also for the last voter, whom this node will replace."""
     others = tuple(other for other in membership.members if other is not member)
     return membership._replace(members=others, removed=(*membership.removed, member.incarnation))
 
@@ -243,11 +242,11 @@ def rescue(
     make_folder: MakeFolder = os.mkdir,
     segment_bytes: int = SEGMENT_BYTES,
 ) -> str:
-    """Put the files of the new `cluster` in the place of the old ones.
+    """Replace the old files with those of the new `cluster`, and return the backup folder.
 
-    The node's lock must be held, and nothing have changed since `examine`. Returns the folder that
-    keeps the old files. Raises StorageError; then the old files are as they were, or `finish` does
-    the rest (`is_unfinished` tells).
+    The caller must hold the node's lock, and nothing may have changed since `examine`. After a
+    StorageError, either the old files are intact or `finish` can complete the job; `is_unfinished`
+    tells which.
     """
     folder, nid = survivor.folder, survivor.identity.nid
     stage = names.joined(folder, names.recover_folder_name(nid))
@@ -273,9 +272,9 @@ def rescue(
 
 
 def finish(folder: str, nid: str, disk: Disk = OS_DISK) -> str:
-    """Carry out what the mark says; as often as need be. Returns the folder of the old files.
+    """Complete the step that the marker records, and return the backup folder.
 
-    Raises StorageError, DamagedFile.
+    Safe to repeat. Raises StorageError or DamagedFile.
     """
     out, into = (names.joined(folder, name) for name in names.recover_marks(nid))
     stage = names.joined(folder, names.recover_folder_name(nid))
@@ -299,13 +298,13 @@ def finish(folder: str, nid: str, disk: Disk = OS_DISK) -> str:
         disk.fsync_dir(folder)
     except OSError as error:
         raise failed("recover in", folder, error) from error
-    with contextlib.suppress(OSError):  # empty by now; it harms nobody
+    with contextlib.suppress(OSError):  # an empty folder does no harm
         os.rmdir(stage)
     return backup
 
 
 def _write_snapshot(survivor: Survivor, cluster: int, stage: str, disk: Disk) -> None:
-    """The same items and sessions under the new cluster's id."""
+    """Copy the snapshot's items and sessions under the new cluster id."""
     found = survivor.snapshot
     if found is None:
         return
@@ -323,7 +322,7 @@ def _write_snapshot(survivor: Survivor, cluster: int, stage: str, disk: Disk) ->
 def _write_log(
     survivor: Survivor, cluster: int, addr: str, stage: str, disk: Disk, segment_bytes: int
 ) -> None:
-    """Everything behind the snapshot, then the new membership; all of it committed."""
+    """Write the entries after the snapshot and then the new membership, all as committed."""
     identity, found = survivor.identity, survivor.snapshot
     base, base_term = (0, 0) if found is None else (found.meta.index, found.meta.term)
     wal, _ = Wal.open(
@@ -378,8 +377,10 @@ def _for_cluster(entry: Entry, me: Identity, cluster: int) -> Entry:
 
 
 def _carried_over(payload: bytes, me: Identity, cluster: int) -> Membership:
-    """A membership of the past for the new cluster. Where this node was removed it only left: a
-    newcomer that has replayed up to there would tell its leader to go.
+    """Adapt a past membership to the new cluster.
+
+    Any tombstone for this node is dropped. Otherwise a new node that had replayed the log up to
+    here would tell its leader that it was removed.
     """
     old = Membership.decode(payload)
     removed = tuple(number for number in old.removed if number != me.incarnation)
@@ -392,7 +393,7 @@ def _file_of(found: snapshots.Found) -> SnapshotFile:
 
 
 def _write_mark(disk: Disk, folder: str, nid: str, backup: str) -> None:
-    """From when this is durable, the new files are the node's. Raises OSError."""
+    """Write the marker. Once it is durable, there is no way back. Raises OSError."""
     path = names.joined(folder, names.recover_marks(nid)[0])
     temporary = path + names.TEMPORARY
     with contextlib.suppress(FileNotFoundError):

@@ -1,4 +1,4 @@
-"""When the serving side is asked to send again what may be lost on its way to the leader."""
+"""Decide when the serving process should resend batches that may not have reached the leader."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from pyraft_fast.core.raft import Raft
 from pyraft_fast.limits import MIB
 
 WAIT_SECONDS: Final = 0.05  # after another node refused a batch of ours
-WAIT_SECONDS_MAX: Final = 0.8  # the wait doubles up to this, while it goes on refusing
-UNSENT_BYTES_MAX: Final = 1 * MIB  # for the leader: behind more, copies would only pile up
+WAIT_SECONDS_MAX: Final = 0.8  # the wait doubles up to this while refusals continue
+UNSENT_BYTES_MAX: Final = 1 * MIB  # with more queued for the leader, copies would only pile up
 
 
 class Resending:
-    """Asks for pending batches again: now, or in a while."""
+    """Requests pending batches again, at once or after a backoff."""
 
     def __init__(
         self, raft: Raft, links: PeerLinks, serving: Serving, loop: asyncio.AbstractEventLoop
@@ -29,24 +29,24 @@ class Resending:
         self._seconds = WAIT_SECONDS
 
     def now(self) -> None:
-        """The leader takes batches; those that are still on their way to it go on first."""
+        """Request a resend, unless many bytes are still queued for the leader."""
         if self._links.queued_bytes(self._raft.leader) > UNSENT_BYTES_MAX:
             self.later()
         else:
             self._serving.resend()
 
     def later(self) -> None:
-        """The leader refused one: it may take it in a moment."""
+        """Request a resend after a backoff, because the leader refused a batch."""
         if self._timer is None:
             self._timer = self._loop.call_later(self._seconds, self._again)
             self._seconds = min(2 * self._seconds, WAIT_SECONDS_MAX)
 
     def begin_anew(self) -> None:
-        """There is another leader, or a change of whether it takes batches: be quick again."""
+        """Reset the backoff, because the leader or its willingness to accept has changed."""
         self._seconds = WAIT_SECONDS
 
     def close(self) -> None:
-        """Ask for nothing more."""
+        """Cancel any scheduled resend."""
         if self._timer is not None:
             self._timer.cancel()
 

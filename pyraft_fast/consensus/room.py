@@ -1,12 +1,12 @@
-"""The room on this node's disk, which the log and the next snapshot share.
+"""Manage the disk space that the log and the next snapshot share.
 
-Old log can go when a snapshot has it, and that needs room itself: at most as much as the newest one
-and the log behind it together. So the log leaves as much. Long before it comes to that, older
-snapshots go, and log that is kept for slow peers, and a snapshot is asked for.
+Old log can be deleted once a snapshot covers it, but that snapshot needs space too: at most the
+size of the newest one plus the log after it. The log leaves that much free. Well before space runs
+out, the node deletes older snapshots and the log kept for slow peers, and requests a snapshot.
 
-Where the log finds no room all the same, it waits while a snapshot is written, and for a moment
-besides: people may make room, too. Who leads hands over meanwhile. After that the node ends and
-says what to do; its files are whole, and it goes on when there is more room.
+If the log runs out of space anyway, it waits for any snapshot in progress, and a little longer in
+case an operator frees space. A leader hands over in the meantime. After that the node stops with
+advice. Its files are intact, and it can be restarted once there is space.
 """
 
 from __future__ import annotations
@@ -26,17 +26,17 @@ if TYPE_CHECKING:
     from pyraft_fast.consensus.driver import Driver
     from pyraft_fast.consensus.wal import Wal
 
-TAIL_BYTES: Final = 64 * MIB  # of the log that a snapshot has, kept for peers a little behind
+TAIL_BYTES: Final = 64 * MIB  # log kept for lagging peers although a snapshot covers it
 TAIL_BYTES_MAX: Final = 1024 * MIB  # the same for live peers that need it
-SHORT_SHARE: Final = 4  # less than this part of the room is left, beside the next snapshot's
-GAIN_SHARE: Final = 16  # a snapshot is worth it for this part of the room
-TRY_SECONDS: Final = 5.0  # that the log leaves all room to a snapshot that may not fit
-WAIT_SECONDS: Final = 15.0  # for room, when nothing is on its way to make some
+SHORT_SHARE: Final = 4  # space is short if under 1/4 is free after the next snapshot
+GAIN_SHARE: Final = 16  # a snapshot is worthwhile if it frees 1/16 of the space
+TRY_SECONDS: Final = 5.0  # how long the log yields all space to a snapshot that may not fit
+WAIT_SECONDS: Final = 15.0  # how long to wait for space if no snapshot is in progress
 SAY_SECONDS: Final = 600.0  # between warnings
 
 
 class Measured(NamedTuple):
-    """Bytes: free on the disk, of the newest snapshot, and of the one that is being written."""
+    """Sizes in bytes: free space, the newest snapshot, and the snapshot being written."""
 
     free: int
     newest: int
@@ -44,7 +44,7 @@ class Measured(NamedTuple):
 
 
 class Room:
-    """Looks at the disk once a second, and when the log finds no room. Loop thread only."""
+    """Checks the disk once a second and whenever the log runs out of space. Loop thread only."""
 
     def __init__(self, driver: Driver, wal: Wal, folder: str, nid: str) -> None:
         self._driver = driver
@@ -54,11 +54,11 @@ class Room:
         self._loop = asyncio.get_running_loop()
         self._found = Measured(ENDLESS_BYTES, 0, 0)
         self._is_looking = False
-        self._looked_at = -1  # the newest entry then
-        self._is_full = False  # the log has found no room since the disk was looked at
+        self._looked_at = -1  # the last log index at the previous check
+        self._is_full = False  # the log has run out of space since that check
         self._is_short = False
         self._sayer = Sayer(driver.log, SAY_SECONDS)
-        self._asked: dict[int, float] = {}  # when a snapshot was first, by where the log begins
+        self._asked: dict[int, float] = {}  # time of the first snapshot request, by log start
         self._full_at = -1  # index at which the log found no room
         self._wait_until = 0.0
 
@@ -82,7 +82,7 @@ class Room:
         return 1 if self._is_short else SNAPSHOTS_KEPT
 
     def look(self) -> None:
-        """See how much room there is, in a thread, and make some if it gets short."""
+        """Measure free space in a thread, and reclaim some if it is running short."""
         is_news = self._is_short or self._is_full or self._wal.last != self._looked_at
         if is_news and not self._is_looking:
             self._is_looking = True
@@ -95,11 +95,11 @@ class Room:
     def _looked(self, looking: asyncio.Future[Measured]) -> None:
         self._is_looking = False
         if looking.cancelled() or looking.exception() is not None:
-            return  # who writes to the disk finds out, too
+            return  # the log writer will notice a broken disk
         free, newest, written = self._found = looking.result()
         is_full, self._is_full = self._is_full, False
         snapshot = self._driver.snapshot
-        first = 1 if snapshot is None else snapshot.index + 1  # that the next one lets go
+        first = 1 if snapshot is None else snapshot.index + 1  # the first entry not in it
         behind = self._wal.bytes_from(first)
         need = newest + behind
         self._is_short = is_full or free < need + self._usable // SHORT_SHARE
@@ -120,14 +120,14 @@ class Room:
                 self._driver.want_snapshot()
 
     def _may_fit(self, first: int) -> bool:
-        """The next snapshot may be shorter than the log that it stands for: has it been tried?"""
+        """Whether to keep trying a snapshot, which may be smaller than the log it replaces."""
         self._asked = {at: time for at, time in self._asked.items() if at == first}
         return self._loop.time() - self._asked.get(first, self._loop.time()) < TRY_SECONDS
 
     def full(self, error: StorageError) -> StorageError | None:
-        """The log finds no room: None to try again in a moment, else the error to end with."""
+        """Handle a full disk. Returns None to retry shortly, or the error to stop with."""
         now = self._loop.time()
-        if self._wal.last != self._full_at:  # it has got further since
+        if self._wal.last != self._full_at:  # there was progress since the last time
             self._full_at = self._wal.last
             self._wait_until = now + WAIT_SECONDS
             with contextlib.suppress(RaftException):  # alone, or nobody else could lead
@@ -161,7 +161,7 @@ class Room:
 
 
 def _measure(folder: str, nid: str, newest: str) -> Measured:
-    """See how much room there is, in a thread. Raises OSError."""
+    """Measure the disk. Runs in a thread, and raises OSError."""
     temporary = names.temporary_snapshots(OS_DISK.listdir(folder), nid)
     written = sum(max(_size(names.joined(folder, name)), 1) for name in temporary)
     return Measured(OS_DISK.room(folder), _size(newest) if newest else 0, written)

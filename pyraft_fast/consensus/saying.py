@@ -1,4 +1,4 @@
-"""Lines that would come again and again: each is logged once in a while."""
+"""Rate limiting for repetitive log messages."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 
 class Sayer:
-    """Passes lines on to `log`, but none that was passed on within the last `seconds`."""
+    """Passes messages to `log`, suppressing repeats within `seconds`."""
 
     def __init__(self, log: Callable[[int, str], None], seconds: float) -> None:
         self._log = log
@@ -15,7 +15,7 @@ class Sayer:
         self._said: dict[str, float] = {}
 
     def say(self, level: int, text: str, topic: str = "") -> None:
-        """Log `text`, unless it, or another text on this `topic`, was logged a moment ago."""
+        """Log `text`, unless it or another message on `topic` was logged recently."""
         now = asyncio.get_running_loop().time()
         self._said = {one: time for one, time in self._said.items() if now - time < self._seconds}
         if (topic or text) not in self._said:
@@ -23,5 +23,5 @@ class Sayer:
             self._log(level, text)
 
     def forget(self) -> None:
-        """All of it is news again."""
+        """Allow every message to be logged again."""
         self._said.clear()

@@ -1,7 +1,7 @@
-"""The serving side of this node, as its driver sees it: what it is told, and where its batches lie.
+"""The driver's view of the serving process: messages to it, and batches from it.
 
-A batch grows in the slot until it is taken. So it is taken when the driver gets to it and not
-before: all that is done once for each batch is then done for all that has come.
+A batch keeps growing in the slot until it is taken. The driver takes it as late as possible, so
+that the cost per batch is spread over more commands.
 """
 
 from __future__ import annotations
@@ -18,32 +18,32 @@ class Serving(Protocol):
     def role(
         self, role: str, term: int, leader_nid: str, leader_addr: str, serving_ok: bool
     ) -> None:
-        """The node's part in the cluster, as it is now."""
+        """Report the node's current role."""
         ...
 
     def resend(self) -> None:
-        """Batches under way may be lost: send the pending ones again, in order."""
+        """Request all pending batches again, in order, because some may have been lost."""
         ...
 
     def digests(self, nid: str, note: bytes) -> None:
-        """A note from the guard of member `nid`."""
+        """Deliver a note from the divergence guard of member `nid`."""
         ...
 
     def want_snapshot(self) -> None:
-        """There is none that could be sent: write one."""
+        """Request a new snapshot."""
         ...
 
 
 class Slot(Protocol):
-    """The taking half of `_slot.Slot`."""
+    """The consuming half of `_slot.Slot`."""
 
     def take(self) -> tuple[int, int, int, bytes] | None:
-        """The batch that lies there; None: this side is told of the next one."""
+        """Remove and return the batch. After None, the next batch rings the doorbell."""
         ...
 
 
 class Intake:
-    """Proposes what lies in the slot, as batches of `origin`."""
+    """Proposes the batches in the slot on behalf of `origin`."""
 
     def __init__(self, slot: Slot, origin: int, propose: Callable[[Proposal], None]) -> None:
         self._slot = slot
@@ -51,12 +51,12 @@ class Intake:
         self._propose = propose
 
     def take(self) -> None:
-        """Take all that lies there."""
+        """Propose batches until the slot is empty."""
         while (batch := self._slot.take()) is not None:
             self._offer(*batch)
 
     def propose(self, start: int, number: int, count: int, payload: bytes) -> None:
-        """A batch that did not go through the slot; what lies there is older."""
+        """Propose a batch from the pipe, after any older ones in the slot."""
         self.take()
         self._offer(start, number, count, payload)
 

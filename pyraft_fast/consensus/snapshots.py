@@ -1,11 +1,12 @@
-"""Snapshot files between nodes: offered, sent in checked chunks, resumed where they stopped.
+"""Resumable transfer of snapshot files between nodes.
 
-The sender offers its newest snapshot; the receiver answers with how many bytes of exactly that one
-it already has, and from there chunks follow, a few in flight. Each chunk carries its offset and a
-checksum, and the file as a whole is verified before it takes its name, which takes seconds for a
-large one: the receiver says meanwhile that it is at it. A lost link costs at most the chunks in
-flight. Only the core decides what an arrived snapshot means. Files are read and written on a
-thread of their own, so neither heartbeats nor the log wait for them.
+The sender offers its newest snapshot, and the receiver replies with how many of its bytes it
+already has. Chunks follow from there, a few at a time, each with its offset and a checksum. A lost
+link costs at most the chunks in flight.
+
+The whole file is verified before it gets its final name. That takes seconds for a large one, so the
+receiver sends keepalives meanwhile. The core decides what to do with the result. File I/O runs in a
+separate thread, and delays neither heartbeats nor the log.
 """
 
 from __future__ import annotations
@@ -29,9 +30,9 @@ from pyraft_fast.storage.disk import OS_DISK, failed
 from pyraft_fast.storage.snapshot import Meta, PartialSnapshot, prune, verify_snapshot
 
 CHUNKS_IN_FLIGHT_MAX: Final = 4
-SILENCE_SECONDS_MAX: Final = 10.0  # without an acknowledgement a transfer is given up
-CHECK_SECONDS: Final = 2.0  # between signs of life while a whole file is verified
-SAME_TROUBLE_SECONDS: Final = 60.0  # one log line for it in this time; transfers begin again
+SILENCE_SECONDS_MAX: Final = 10.0  # a transfer is aborted after this long without an ack
+CHECK_SECONDS: Final = 2.0  # between keepalives while a file is verified
+SAME_TROUBLE_SECONDS: Final = 60.0  # before the same failure is logged again
 OFFSET_MAX: Final = 2**63 - 1
 
 
@@ -68,10 +69,10 @@ class Offer:
 
 
 def read_offer(header: object) -> Offer:
-    """An Offer out of a received header; raises ProtocolError."""
+    """Parse an Offer from a received header. Raises ProtocolError."""
     fields = Fields(header, "a snapshot offer")
     membership = fields.blob("membership")
-    Membership.decode(membership)  # later would be too late to refuse it
+    Membership.decode(membership)  # validate it while the offer can still be refused
     return Offer(
         fields.number("index"),
         fields.number("term"),
@@ -99,7 +100,7 @@ class _Transfer:
         self.heard = asyncio.get_running_loop().time()
 
     def close(self) -> None:
-        """The end; a read under way still has its file, and closes it when it is done."""
+        """End the transfer. If a read is in progress, its completion closes the file."""
         if not self.is_over:
             self.is_over = True
             if not self.is_reading:
@@ -107,9 +108,10 @@ class _Transfer:
 
 
 class SnapshotSender:
-    """Sends snapshots to the nodes the core names; reports each end through `on_end(nid, ok)`.
+    """Sends snapshots to the nodes that the core names.
 
-    `on_damage(path, error)` is told of a file that turned out to be damaged or unreadable here.
+    `on_end(nid, ok)` reports each outcome, and `on_damage(path, error)` a local file that is
+    damaged or unreadable.
     """
 
     def __init__(
@@ -125,12 +127,12 @@ class SnapshotSender:
         self._pool = pool
         self._on_end = on_end
         self._on_damage = on_damage
-        self._verified = ""  # path of the file that was looked at last
+        self._verified = ""  # path of the file that was verified last
         self._trouble = Sayer(host.log, SAME_TROUBLE_SECONDS)
         self._transfers: dict[str, _Transfer] = {}
 
     def indexes(self) -> list[int]:
-        """Indexes of the snapshots under way: entries behind them will be needed."""
+        """The indexes of the snapshots being sent. The entries after them will be needed."""
         return [transfer.offer.index for transfer in self._transfers.values()]
 
     def start(self, nid: str, snapshot: SnapshotFile) -> None:
@@ -159,27 +161,27 @@ class SnapshotSender:
         self._offer(self._transfers[nid])
 
     def link_up(self, nid: str) -> None:
-        """The link to `nid` is new: offer again, it goes on where the receiver is."""
+        """Repeat the offer on a new link, so that the transfer resumes."""
         transfer = self._transfers.get(nid)
         if transfer is not None:
             transfer.heard = asyncio.get_running_loop().time()
             self._offer(transfer)
 
     def tick(self) -> None:
-        """Give up transfers whose receiver is silent; the core asks for them again."""
+        """Abort transfers whose receiver is silent. The core will request them again."""
         now = asyncio.get_running_loop().time()
         for nid, transfer in list(self._transfers.items()):
             if now - transfer.heard > SILENCE_SECONDS_MAX:
                 self._end(nid, False, "no answer")
 
     def stop_all(self) -> None:
-        """End all transfers without a report: this node does not lead any more."""
+        """Abort all transfers without reporting them."""
         for transfer in self._transfers.values():
             transfer.close()
         self._transfers.clear()
 
     def acknowledged(self, nid: str, header: object) -> None:
-        """Take an acknowledgement. Raises ProtocolError."""
+        """Handle an acknowledgement. Raises ProtocolError."""
         fields = Fields(header, "a snapshot acknowledgement")
         index, term = fields.number("index"), fields.number("term")
         offset, state = fields.number("offset", OFFSET_MAX), fields.text("state", 16)
@@ -198,7 +200,7 @@ class SnapshotSender:
             if state == "resume":
                 transfer.sent = offset
             elif transfer.acked < 0:
-                return  # from before the newest offer, whose own answer says where to go on
+                return  # stale: the answer to the latest offer will say where to resume
             transfer.acked = offset
             self._pump(transfer)
 
@@ -245,7 +247,7 @@ class SnapshotSender:
             self._pump(transfer)
 
     def _verify(self, path: str) -> None:
-        """A receiver could not take that file: is it damaged here? Looked at once."""
+        """Check, once per file, whether a snapshot that a receiver rejected is damaged here."""
         if path != self._verified:
             self._verified = path
             loop = asyncio.get_running_loop()
@@ -303,23 +305,25 @@ class SnapshotReceiver:
         self._trouble = Sayer(host.log, SAME_TROUBLE_SECONDS)
         self._offer: Offer | None = None
         self._partial: PartialSnapshot | None = None
-        self._answer: tuple[str, bytes] | None = None  # the newest one, and for whom
+        # The latest acknowledgement and its recipient.
+        self._answer: tuple[str, bytes] | None = None
         self._work: asyncio.Queue[tuple[str, Offer, int, bytes]] = asyncio.Queue()
         self._task = asyncio.get_running_loop().create_task(self._run())
         self._task.add_done_callback(self._ended)
 
     def close(self) -> None:
-        """Stop; what has arrived stays on disk for the next time."""
+        """Stop receiving. The partial file stays on disk, so the transfer can resume."""
         self._task.cancel()
 
     def link_up(self, nid: str) -> None:
-        """The link to `nid` is new: what was said last may be lost with the old one."""
+        """Repeat the last acknowledgement, which may have been lost with the old link."""
         if self._answer is not None and self._answer[0] == nid:
             self._send(nid, [self._answer[1]])
 
     def prune(self, kept: int, *besides: str) -> None:
-        """Delete all but the newest `kept` snapshots, received or this node's own, and what arrived
-        of others that are older. Those at paths `besides` stay.
+        """Delete all but the newest `kept` snapshots, and older partial ones.
+
+        The paths in `besides` are also kept.
         """
         pruning = asyncio.get_running_loop().run_in_executor(
             self._pool, prune, self._folder, self._host.identity.nid, besides, kept
@@ -332,7 +336,7 @@ class SnapshotReceiver:
             self._host.log(logging.WARNING, f"older snapshots stay for now: {error}")
 
     def offered(self, nid: str, header: object) -> None:
-        """Take an offer from `nid`. Raises ProtocolError."""
+        """Handle an offer from `nid`. Raises ProtocolError."""
         offer = read_offer(header)
         if self._has(offer):
             self._acknowledge(nid, offer, offer.total_bytes, "done")
@@ -342,7 +346,7 @@ class SnapshotReceiver:
         self._work.put_nowait((nid, offer, -1, b""))
 
     def chunk(self, nid: str, frame: Frame) -> None:
-        """Take a chunk from `nid`. Raises ProtocolError."""
+        """Handle a chunk from `nid`. Raises ProtocolError."""
         fields = Fields(frame.header, "a snapshot chunk")
         key = (fields.number("index"), fields.number("term"))
         offset, crc = fields.number("offset", OFFSET_MAX), fields.number("crc")

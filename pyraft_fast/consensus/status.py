@@ -1,4 +1,4 @@
-"""The figures of a member for INFO, all from memory."""
+"""A member's figures for INFO, collected without I/O."""
 
 from __future__ import annotations
 
@@ -14,13 +14,12 @@ from pyraft_fast.consensus.identity import Identity
 def status_of(
     driver: Driver, me: Identity, fsync: str, wal: WalStats, is_up: Callable[[str], bool]
 ) -> dict[str, object]:
-    """One map; `lag` counts entries, `contact_ms` is since the last frame (-1: never).
+    """Return the figures as one map. `is_up` tells whether the link to a peer is open.
 
-    `is_up` tells of the links to others.
-
-    What a peer costs: `inflight_bytes` of entries sent ahead of its answers, and `queued_bytes` of
-    the link to it that the kernel has not taken yet. Clocks: the log's, the steady one at that
-    moment, and how far this machine's wall clock is ahead of the log's.
+    For each peer, `lag` counts entries and `contact_ms` is the time since its last frame (-1 for
+    never). `inflight_bytes` are unacknowledged entries, and `queued_bytes` have not reached the
+    kernel yet. The clocks are the cluster time, the steady clock at the same moment, and how far
+    the wall clock is ahead of the cluster time.
     """
     raft = driver.raft
     membership = raft.membership

@@ -1,11 +1,11 @@
-"""When the core's clock ticks: from elapsed time, but never in a burst after a stall.
+"""Convert elapsed time into ticks, without a burst after a stall.
 
-A process that was stopped for a second must not find that a hundred ticks have passed and call an
-election: the leader's heartbeats wait unread in its sockets. So a late timer yields no tick at all
-the first time, which lets the loop read its sockets, and never more than TICKS_AT_ONCE_MAX.
+A process that was paused for a second must not count a hundred ticks and start an election while
+the leader's heartbeats sit unread in its sockets. So a late timer first yields no tick at all,
+which lets the loop read its sockets, and never more than TICKS_AT_ONCE_MAX.
 
-Where nothing moves the timer sleeps for several ticks, as each time that it wakes a process costs
-more than the tick. Then they are counted together, and before anything else is taken in.
+An idle node sleeps for several ticks at a time, because waking the process costs more than a tick
+does. Those ticks are counted together, before any other event is handled.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from typing import Final
 
 TICK_MS: Final = 10
 TICKS_AT_ONCE_MAX: Final = 2
-STALL_TICKS: Final = 5  # a timer this late means the process, not the cluster, stood still
+STALL_TICKS: Final = 5  # a timer this late means that our own process stalled
 ROUNDING: Final = 0.001  # of a tick: 0.01 / 0.01 may be a little less than 1
 
 
 class TickCounter:
-    """Turns times at which a timer fired into numbers of ticks. Times in seconds, monotone."""
+    """Converts the times at which a timer fires into tick counts. Times are monotonic seconds."""
 
     def __init__(self, tick_seconds: float, now: float) -> None:
         self._tick_seconds = tick_seconds
@@ -29,16 +29,16 @@ class TickCounter:
 
     @property
     def is_asleep(self) -> bool:
-        """Whether ticks may have passed that the timer was not to count yet."""
+        """Whether the timer is skipping ticks, so that some may be uncounted."""
         return self._slept > 0
 
     def sleep(self, ticks: int) -> float:
-        """When the timer is to fire for the last of so many ticks; 1 is no sleep."""
+        """Return when the timer should fire for the last of `ticks` ticks."""
         self._slept = ticks - 1
         return self._counted_to + ticks * self._tick_seconds
 
     def due(self, now: float) -> int:
-        """How many ticks to count at a timer that fired at `now`, or before something else then."""
+        """How many ticks to count at `now`, when the timer fires or another event arrives."""
         elapsed = int((now - self._counted_to) / self._tick_seconds + ROUNDING)
         if elapsed < STALL_TICKS + self._slept:
             self._counted_to += elapsed * self._tick_seconds

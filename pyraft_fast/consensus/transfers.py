@@ -1,10 +1,9 @@
-"""Signs of life of peers while a message is on its way that takes longer than an election.
+"""Treat progress on a very large message as a sign of life.
 
-A message goes over a link whole, and heartbeats and their answers wait behind it. An entry may
-have 64 MB, which a network of 1 Gbit/s moves in half a second: without a word in between,
-followers would call for an election, the leader would step down, and the next one would begin to
-send the same entry. So bytes that move count, too. Only who waits for whom follows from them, no
-lease and no promise: those need a whole message.
+Messages are not split, so heartbeats and their replies queue behind a large one. A 64 MB entry
+takes half a second at 1 Gbit/s. If that counted as silence, the followers would start an election,
+the leader would step down, and its successor would start sending the same entry. So moving bytes
+reset the timeouts. They never extend a lease or a promise, which needs a complete message.
 """
 
 from __future__ import annotations
@@ -17,23 +16,23 @@ from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.replication import hear_part
 from pyraft_fast.limits import KIB
 
-LONG_BYTES_MIN: Final = 64 * KIB  # queued for a peer: less is gone before anybody wonders
+LONG_BYTES_MIN: Final = 64 * KIB  # shorter queues drain well within any timeout
 
 
 class Transfers:
-    """What moves on the links of a node, told to its rules."""
+    """Reports progress on a node's links to its core."""
 
     def __init__(self, raft: Raft, links: PeerLinks) -> None:
         self._raft = raft
         self._links = links
-        self._seen: dict[str, tuple[int, int]] = {}  # queued bytes, and moved, at the last tick
+        self._seen: dict[str, tuple[int, int]] = {}  # (queued, moved) bytes at the last tick
 
     def came(self, caller: Identity) -> None:
-        """Part of a message came from that node."""
+        """Report that part of a message has arrived from `caller`."""
         hear_part(self._raft, caller.nid, caller.incarnation)
 
     def tick(self) -> None:
-        """See which links have taken some of a long message since the last tick."""
+        """Report the links that have sent part of a large message since the last tick."""
         for nid, peer in self._raft.progress.items():
             queued, moved = self._links.queued_bytes(nid), self._links.moved_bytes(nid)
             was_queued, had_moved = self._seen.get(nid, (0, 0))

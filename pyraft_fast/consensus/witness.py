@@ -1,18 +1,19 @@
-"""What this node has seen of the others, so that a node with files from the past is known.
+"""Detect nodes that run on outdated or copied files, by remembering their history.
 
-A node keeps in its files what it has promised: votes, and entries that others count on. People put
-files back from an older copy, reset a virtual machine, or start a copy beside the original. Then a
-node has forgotten some of it, or two promise different things under one name, and a majority may
-be none. Nobody can tell that from its own files. But the others remember, as long as they run, and
-refuse its links: so neither its votes nor its answers count. Two things tell:
+A node's files hold its promises: its votes, and the entries that others rely on. Operators may
+restore an old copy, reset a virtual machine, or start a copy next to the original. The node then
+forgets promises, or two nodes make different ones under one name, and majorities become unsafe.
 
-- Every start has a number, and files know the newest one. Whose files do not know a start that was
-  seen here are older than that, or a copy of files that are in use.
-- A node has what it acknowledged to a leader, once that is committed.
+A node cannot detect this from its own files. The others can, for as long as they keep running. They
+refuse its links, so that its votes and replies do not count. There are two checks:
 
-Of two that run, the one at the address that the membership gives is the node. A copy of files in
-use knows the newest start, and may pass for the next one until the other is heard of; the leader
-finds out when it asks for its new address to be known (`Control`).
+- Every start has a number, and the files record the latest. Files that lack a start we have seen
+  are outdated, or are a copy of files in use.
+- A node must still have the committed entries that it acknowledged to a leader.
+
+If two copies run, the real one is at the address in the membership. A copy of live files knows the
+latest start, and can pass for a restart until the original is heard from. The leader catches it
+when it asks to change its address (`Control`).
 """
 
 from __future__ import annotations
@@ -31,9 +32,9 @@ from pyraft_fast.consensus.identity import (
 from pyraft_fast.consensus.wal import START_DICE_BITS
 from pyraft_fast.core.raft import Raft
 
-EPOCH_SECONDS: Final = 1_577_836_800  # 2020 begins
-START_MAX: Final = 2**39  # for a clock that is far ahead: release 02851c3 takes numbers below 2**40
-GONE_SECONDS: Final = 1.0  # without a word from it, a process may have ended
+EPOCH_SECONDS: Final = 1_577_836_800  # 1 January 2020
+START_MAX: Final = 2**39  # caps a clock that is far ahead; release 02851c3 needs < 2**40
+GONE_SECONDS: Final = 1.0  # a process that is silent this long may have exited
 WAY_OUT: Final = (
     "That happens when files are put back from an older copy, or a virtual machine is reset. "
     "To bring the node back, empty its folder and start it with -e: the others give it all data"
@@ -41,15 +42,17 @@ WAY_OUT: Final = (
 
 
 def number_of_start(now_ms: int, dice: Random) -> int:
-    """A number for a start now: higher than those of the past, also of a past that is forgotten,
-    and another one for each of two copies that are started together.
+    """Choose a start number from the time and a few random bits.
+
+    The time makes it higher than earlier ones, even if the files have forgotten them. The random
+    bits distinguish two copies that start together.
     """
     seconds = max(now_ms // 1000 - EPOCH_SECONDS, 0)
     return min(seconds << START_DICE_BITS | dice.getrandbits(START_DICE_BITS), START_MAX)
 
 
 def twice(nid: str, first: str, second: str) -> str:
-    """What people are told of a node that runs at two addresses."""
+    """The error message for a node that runs at two addresses."""
     return (
         f"node {nid} runs twice, on copies of the same files: at {first} and at {second}. Stop the "
         "latter; to make another node, give it an empty folder and an id of its own (-i)"
@@ -57,10 +60,7 @@ def twice(nid: str, first: str, second: str) -> str:
 
 
 class Seen(NamedTuple):
-    """The newest start of a node that was accepted here, and what it held for certain.
-
-    `start` is 0 while it has told none.
-    """
+    """A node's latest accepted start (0 if unknown), and the last index that it must have."""
 
     start: int = 0
     addr: str = ""
@@ -78,7 +78,7 @@ class Witness:
         self._seen: dict[int, Seen] = {}
 
     def look(self) -> None:
-        """Take notes of what followers hold: who stops leading forgets it."""
+        """Record the followers' progress, which the core forgets when it stops leading."""
         raft = self._raft
         for peer in raft.progress.values():
             seen = self._seen.get(peer.incarnation, UNSEEN)
@@ -87,9 +87,10 @@ class Witness:
                 self._seen[peer.incarnation] = seen._replace(held=held)
 
     def judge(self, hello: Hello, linked: Identity | None, silence: float) -> Refusal | None:
-        """May this caller open a link, as far as its past tells? It is remembered if so.
+        """Check a greeting against the caller's history, and record it if it passes.
 
-        `linked` is who has an open link under its name, and was last heard `silence` seconds ago.
+        `linked` is the node that already has a link under this name, if any. It was last heard from
+        `silence` seconds ago.
         """
         self.look()
         caller, life = hello.caller, hello.life
@@ -123,11 +124,11 @@ class Witness:
     def _judge_double(
         self, caller: Identity, is_older: bool, linked: Identity, silence: float
     ) -> Refusal | None:
-        """Another process of this node has a link. It may be gone without a word."""
+        """Decide between the caller and an already linked process, which may have died."""
         member = self._raft.membership.get(caller.nid)
         is_home = member is not None and caller.addr == member.addr
         if is_home and linked.addr != caller.addr:
-            return None  # the copy was first
+            return None  # the copy connected first
         if is_older:
             code = REFUSED_NODE if is_home else REFUSED_TWICE
             return Refusal(code, twice(caller.nid, linked.addr, caller.addr))
@@ -137,6 +138,6 @@ class Witness:
         return None
 
     def _forget_strangers(self, caller: int) -> None:
-        """Who is no member need not be remembered."""
+        """Forget nodes that are not members."""
         stay = {caller, *self._raft.known.values()}
         self._seen = {one: seen for one, seen in self._seen.items() if one in stay}

@@ -1,1 +1,1 @@
-"""The treaty between the serving process and its consensus child: ring, pipe and start."""
+"""The interface between the serving process and its consensus child: ring, pipe and startup."""

@@ -1,16 +1,15 @@
-"""The first file the consensus process runs: it decides what that process can import.
+"""The consensus process's first script, which controls what that process can import.
 
-Run as a script, `boot.py MODULE ARGUMENT...` runs MODULE like `python -m` would, but
+`boot.py MODULE ARGUMENT...` runs MODULE like `python -m`, with three differences:
 
-- neither the current folder nor any relative one is searched, so that a `socket.py` beside the
-  user's program is never taken for the standard library's (Python has `-P` for this from 3.11 on);
-- the package is the very one this file belongs to, found by its place on disk, however the parent
-  came to import it; the folder around it is not searched for anything else;
-- the folders that the parent searched come last: they add what this interpreter's own folders
-  lack, and replace nothing.
+- The current folder and relative paths are not searched, so a `socket.py` next to the user's
+  program cannot shadow the standard library. Python has `-P` for this only from 3.11 on.
+- The package is the one that contains this file, however the parent imported it. The folder around
+  it is not searched for anything else.
+- The parent's search path comes last, so it can add modules but not replace any.
 
-The package's `__init__` is not run: it brings the names for users, of which this process needs
-none, and with them the serving side and the command tables.
+The package's `__init__` is skipped. It only provides the public names, which would bring in the
+serving side and the command tables.
 """
 
 from __future__ import annotations

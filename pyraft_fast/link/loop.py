@@ -7,7 +7,7 @@ import concurrent.futures.thread  # noqa: F401  # too late once a program's main
 
 
 def new_loop() -> asyncio.AbstractEventLoop:
-    """A uvloop, or asyncio's own loop where there is none."""
+    """Create a uvloop, or asyncio's own loop if uvloop is not installed."""
     try:
         import uvloop
     except ImportError:

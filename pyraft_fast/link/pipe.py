@@ -1,14 +1,13 @@
-"""What the two processes say to each other, and how it looks on the socket between them.
+"""The messages between the two processes, and their encoding on the socket.
 
-    0 u32 length         of the payload
+    0 u32 length   of the payload
     4 u8  type
-    5 payload            msgpack list of the message's fields;
-                         PROPOSE: u64 start, u64 batch, u32 count, then the batch as it is
+    5 payload      msgpack list of the message's fields;
+                   PROPOSE: u64 start, u64 batch, u32 count, then the raw batch
 
-Little-endian. Each message is a class; this module knows their fields and nothing of what they
-cause. Both processes run the same package, yet nothing that arrives is trusted: a length past the
-bound, an unknown type, a missing field or one of another kind raises ProtocolError, and the link
-has to be cut.
+Numbers are little-endian. Each message is a plain class. Although both processes run the same
+package, input is validated: an excessive length, an unknown type, or a missing or mistyped field
+raises ProtocolError, after which the link must be closed.
 """
 
 from __future__ import annotations
@@ -52,9 +51,9 @@ class Propose:
 
 @dataclass(slots=True)
 class Read:
-    """A read index is wanted; the answer comes through the ring with the same context.
+    """Request a read index. The answer comes through the ring, with the same context.
 
-    `by_lease`: the word of a leader that holds a lease will do.
+    With `by_lease`, a leader that holds a lease need not ask a majority.
     """
 
     context: int
@@ -63,8 +62,9 @@ class Read:
 
 @dataclass(slots=True)
 class Applied:
-    """After READY: the data contain everything up to `index`; publish from there on. Again when a
-    snapshot that the ring named is loaded.
+    """Everything up to `index` is applied, so publishing can continue from there.
+
+    Sent after READY, and again after loading a snapshot that the ring announced.
     """
 
     index: int
@@ -72,7 +72,7 @@ class Applied:
 
 @dataclass(slots=True)
 class SnapshotTaken:
-    """A snapshot of the state at `index` is durable at `path`; older log may go."""
+    """A snapshot at `index` is durable at `path`, so older entries may be deleted."""
 
     path: str
     index: int
@@ -81,8 +81,9 @@ class SnapshotTaken:
 
 @dataclass(slots=True)
 class Fetch:
-    """The serving side cannot apply entry `index`: have another node send a snapshot that holds it,
-    and publish that and what lies behind it.
+    """Entry `index` cannot be applied here.
+
+    Fetch a snapshot that includes it from another node, and publish from there.
     """
 
     index: int
@@ -90,9 +91,7 @@ class Fetch:
 
 @dataclass(slots=True)
 class Clock:
-    """The members know which time it is: by the leader's wall clock or by its steady one, and so
-    much later than consensus thought.
-    """
+    """Advance the cluster clock, and say whether it follows the wall clock or the steady one."""
 
     follows_wall: bool
     advance_ms: int
@@ -100,14 +99,14 @@ class Clock:
 
 @dataclass(slots=True)
 class Attends:
-    """Clients of this node wait for what others write: it wants to hear of each commit at once."""
+    """Whether clients wait for other nodes' writes, which makes every commit urgent."""
 
     is_so: bool
 
 
 @dataclass(slots=True)
 class Change:
-    """A membership change is wanted; `op` is one of OPS, `addr` may be ""."""
+    """Request a membership change. `op` is one of OPS, and `addr` may be ""."""
 
     request_id: int
     op: str
@@ -117,7 +116,7 @@ class Change:
 
 @dataclass(slots=True)
 class Transfer:
-    """The leadership shall move to `nid`, or to the most caught-up voter if ""."""
+    """Transfer leadership to `nid`, or to the best successor if ""."""
 
     request_id: int
     nid: str
@@ -125,14 +124,14 @@ class Transfer:
 
 @dataclass(slots=True)
 class Status:
-    """The facts for INFO are wanted."""
+    """Request the figures for INFO."""
 
     request_id: int
 
 
 @dataclass(slots=True)
 class Digests:
-    """A note for the guard of node `nid`, of all other members if ""; it may be lost."""
+    """A best-effort note for the divergence guard of node `nid`, or of all members if ""."""
 
     nid: str
     note: bytes
@@ -140,9 +139,9 @@ class Digests:
 
 @dataclass(slots=True)
 class Leave:
-    """The node stops: give the leadership away if it is wanted, and part from the other nodes.
+    """Disconnect from the other nodes, after transferring leadership if `hands_over` is set.
 
-    DONE follows when all of the log that is certain is in the ring, and nothing more comes.
+    DONE follows once all committed entries are in the ring and no more will come.
     """
 
     request_id: int
@@ -151,7 +150,7 @@ class Leave:
 
 @dataclass(slots=True)
 class Shutdown:
-    """Leave if that was not asked for before, finish what is being written, end."""
+    """Leave if that has not happened yet, finish pending writes, and exit."""
 
 
 # Consensus to serving process
@@ -159,10 +158,10 @@ class Shutdown:
 
 @dataclass(slots=True)
 class Ready:
-    """The log is recovered. Load the snapshot if there is one, then say APPLIED.
+    """The log is recovered. Load the snapshot if there is one, and then send APPLIED.
 
-    `start` numbers the serving session that begins; `snapshot_path` is "" when there is no
-    snapshot; `cluster` and `incarnation` are 0 as long as a joining node has none.
+    `start` numbers the new serving session. `snapshot_path` is "" if there is no snapshot.
+    `cluster` and `incarnation` are 0 until a joining node has them.
     """
 
     cluster: int
@@ -174,7 +173,7 @@ class Ready:
 
 
 class RoleFact(NamedTuple):
-    """The node's part in the cluster; `role` is one of ROLES, unknown leaders are ""."""
+    """The node's role, one of ROLES. The leader's fields are "" if it is unknown."""
 
     role: str
     term: int
@@ -185,12 +184,12 @@ class RoleFact(NamedTuple):
 
 @dataclass(slots=True)
 class Resend:
-    """Batches on their way may be lost: send the pending ones again, in order."""
+    """Batches may have been lost. Send all pending ones again, in order."""
 
 
 @dataclass(slots=True)
 class Done:
-    """Answer to CHANGE, TRANSFER, STATUS or LEAVE; `error_code` is "" when it went well."""
+    """The answer to CHANGE, TRANSFER, STATUS or LEAVE. `error_code` is "" on success."""
 
     request_id: int
     value: Any
@@ -208,7 +207,7 @@ class DigestsFrom:
 
 @dataclass(slots=True)
 class Log:
-    """A line for the log of the node, with a level of the logging module."""
+    """A log message, with a level from the logging module."""
 
     level: int
     text: str
@@ -216,12 +215,12 @@ class Log:
 
 @dataclass(slots=True)
 class SnapshotWanted:
-    """There is no snapshot that could be sent to who needs one: write one, if none is written."""
+    """Write a snapshot, unless one is already being written."""
 
 
 @dataclass(slots=True)
 class Fatal:
-    """The node cannot go on and shall exit with this status; the text says why."""
+    """The node must exit with this status, for the reason in `text`."""
 
     exit_status: int
     text: str
@@ -275,10 +274,10 @@ _NUMBERS: Final[dict[type, int]] = {kind: number for number, (kind, _) in _TYPES
 
 
 def encode(message: Message) -> bytes:
-    """One message as a frame.
+    """Encode a message as a frame.
 
-    Raises ProtocolError when it would pass PIPE_FRAME_BYTES_MAX, CommandError when a field holds
-    what cannot be encoded.
+    Raises ProtocolError if it exceeds PIPE_FRAME_BYTES_MAX, and CommandError if a field cannot be
+    encoded.
     """
     if isinstance(message, Propose):
         payload = message.payload
@@ -289,7 +288,7 @@ def encode(message: Message) -> bytes:
 
 
 def propose_head(start: int, batch: int, count: int, payload_bytes: int) -> bytes:
-    """The start of a PROPOSE frame, for a payload that is written behind it without a copy."""
+    """Encode the start of a PROPOSE frame, so that the payload can follow without a copy."""
     prefix = _prefix(_PROPOSE, PROPOSE_HEAD.size + payload_bytes)
     return prefix + PROPOSE_HEAD.pack(start, batch, count)
 
@@ -301,22 +300,22 @@ def _prefix(number: int, length: int) -> bytes:
 
 
 class Decoder:
-    """Turns received bytes into messages, in the shape of asyncio.BufferedProtocol."""
+    """Turns received bytes into messages, with the interface of asyncio.BufferedProtocol."""
 
     def __init__(self, frame_bytes_max: int = PIPE_FRAME_BYTES_MAX) -> None:
         self._frame_bytes_max = frame_bytes_max
         self._buffer = bytearray(READ_BYTES)
         self._start = 0  # first byte not yet handed out
         self._end = 0  # first free byte
-        self._wanted = 0  # bytes of the frame that is not all there
+        self._wanted = 0  # full size of the incomplete frame
 
     @property
     def pending(self) -> int:
-        """Bytes received that are not yet a message; not 0 at the end of the stream: cut short."""
+        """The number of undecoded bytes. Any left at the end of the stream mean a cut-off frame."""
         return self._end - self._start
 
     def get_buffer(self, size_hint: int = -1) -> memoryview:
-        """Room for the next read; call buffer_updated with how much of it was filled."""
+        """Return space for the next read. Report how much was filled with `buffer_updated`."""
         size = len(self._buffer)
         used = self._end - self._start
         if used == 0:
@@ -332,12 +331,12 @@ class Decoder:
         return memoryview(self._buffer)[self._end :]
 
     def buffer_updated(self, count: int) -> None:
-        """`count` bytes arrived in the view that get_buffer gave."""
+        """Record that `count` bytes were written to the view from `get_buffer`."""
         self._end += count
         check(self._end <= len(self._buffer), "read past the pipe's buffer", count)
 
     def feed(self, data: bytes | bytearray | memoryview) -> None:
-        """Take bytes that were received elsewhere."""
+        """Add bytes that were received elsewhere."""
         view, at = memoryview(data), 0
         while at < len(view):
             room = self.get_buffer()

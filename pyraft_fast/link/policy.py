@@ -1,4 +1,4 @@
-"""How the kernel schedules a process of the node beside the one that has clients waiting."""
+"""The scheduling policy for a node's background processes."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ import os
 
 
 def run_as_batch() -> None:
-    """Do not push aside what runs when this process wakes; what is idle still runs it at once.
+    """Keep this process from preempting others when it wakes. An idle CPU still runs it at once.
 
-    Holds for threads started later, too. Whoever chose another policy for the node keeps it.
+    Threads started later inherit this. A policy that the user has chosen is left alone.
     """
-    with contextlib.suppress(OSError):  # a sandbox that forbids it: only speed is lost
+    with contextlib.suppress(OSError):  # a sandbox may forbid it, which only costs speed
         if os.sched_getscheduler(0) == os.SCHED_OTHER:
             os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))

@@ -1,9 +1,9 @@
-"""Waking across the ring: eventfds as doorbells, and a reader that rings them itself.
+"""Wake-ups for the ring, using eventfds as doorbells.
 
-The ring (pyraft_fast._ring) says who must be woken; here that becomes a doorbell's ring. A
-doorbell carries no data: rung twice it is heard once, and whoever hears it looks into the ring.
-The reader answers the bell by `clear` first and by taking afterwards, never the other way round:
-a bell that rings between the two is then heard again, and no record lies unseen.
+The ring (pyraft_fast._ring) says which side must be woken, and this module rings its bell. A bell
+carries no data, and ringing it twice wakes the other side once. The reader must `clear` the bell
+first and take records afterwards. That way a bell that rings in between is heard again, and no
+record is missed.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ __all__ = ["Reader", "Ring", "clear", "make_bell", "wake"]
 
 
 class Reader:
-    """The reading half of a ring with the writer's bell: nobody has to remember to ring it."""
+    """The reading half of a ring. It rings the writer's bell when necessary."""
 
     def __init__(self, ring: Ring, writer_bell: int) -> None:
         self._ring = ring
@@ -23,33 +23,33 @@ class Reader:
         self._held = False  # views were handed out and not released
 
     def take(self, bytes_max: int) -> list[memoryview | bytes]:
-        """Records that have come, about `bytes_max` bytes; views are valid until `release`.
+        """Return about `bytes_max` bytes of records. The views are valid until `release`.
 
-        An empty list means that there is no whole record now; then `sleep` tells whether to
-        come again at once. Raises InvariantError when the ring is corrupt.
+        An empty list means that no record is complete yet; `sleep` then tells whether to try again
+        at once. Raises InvariantError if the ring is corrupt.
         """
         records = self._ring.take(bytes_max)
         if records:
             self._held = True
         elif not self._held:
-            self._give_back()  # the part of a large record that this took
+            self._give_back()  # we may have consumed part of a large record
         return records
 
     def release(self) -> None:
-        """Give back the room of everything taken; wakes the writer if it waits for room."""
+        """Free the space of all taken records, and wake the writer if it is waiting for space."""
         self._held = False
         self._give_back()
 
     def sleep(self) -> bool:
-        """Say that this side sleeps until its bell rings; False: take again instead."""
+        """Announce that the reader will sleep. Returns False if it should take records instead."""
         return self._ring.sleep()
 
     def posted(self) -> tuple[int, int, int] | None:
-        """The three words on the writer's notice, together; None while they change."""
+        """The three words that the writer posted, or None while they are being changed."""
         return self._ring.posted()
 
     def heard(self) -> int:
-        """How many bytes the writer has read from the pipe, since the beginning."""
+        """The total number of bytes that the writer has read from the pipe."""
         return self._ring.heard()
 
     def _give_back(self) -> None:

@@ -1,14 +1,14 @@
-"""Starting the consensus process, and both ends of what connects it to the serving process.
+"""Start the consensus process, and set up both ends of its connection to the serving process.
 
-The child is exec'd, never forked alone: the user's program may have threads and need not guard its
-main module. It gets seven descriptors by number and nothing else: pipe, ring, slot, two doorbells,
-the listening peer socket and the folder's lock. It runs in a session of its own, so that a Ctrl-C
-in the terminal reaches the user's program, which then ends it in order. Either side notices the
-other's death by the end of the pipe: after the start each holds one end only.
+The child is exec'd rather than just forked, because the user's program may have threads and need
+not guard its main module. It inherits exactly seven descriptors: the pipe, the ring, the slot, two
+doorbells, the listening peer socket and the folder's lock. It runs in its own session, so Ctrl-C
+reaches only the user's program, which then shuts it down cleanly. Each side holds one end of the
+pipe, and notices the other's death when it closes.
 
-What the child may import is `boot`'s business; which interpreter flags and variables it inherits
-is decided here: those that say where files are and how to debug, none that could stop it or make
-it import other code.
+`boot` controls what the child can import. This module chooses the interpreter flags and environment
+variables that it inherits: those for locating files and debugging, but none that could stop it or
+make it import other code.
 """
 
 from __future__ import annotations
@@ -38,22 +38,23 @@ XOPTIONS_KEPT: Final = (
     "dev", "faulthandler", "frozen_modules", "gil", "int_max_str_digits", "no_debug_ranges",
     "pycache_prefix", "utf8",
 )  # fmt: skip
-# The user's import path comes by another variable; warnings as errors must not end the child.
+# The import path is passed separately, and warnings turned into errors must not stop the child.
 VARIABLES_DROPPED: Final = (
     "PYTHONPATH", "PYTHONSTARTUP", "PYTHONINSPECT", "PYTHONWARNINGS", "PYTHONVERBOSE",
     "PYTHONDEBUG", "PYTHONPROFILEIMPORTTIME",
 )  # fmt: skip
-# Messages and records may have many megabytes: the C library asks for huge pages for these, as
-# ext/huge_pages.h does where there is no environment of ours. What the user says comes behind it.
+# Messages and records can be many megabytes, so let malloc use huge pages. (ext/huge_pages.h does
+# the same in the user's process.) The user's own tunables come after ours.
 TUNABLES_VARIABLE: Final = "GLIBC_TUNABLES"
 HUGE_PAGES: Final = "glibc.malloc.hugetlb=1"
 
 
 class Child:
-    """The consensus process as the serving process holds it. Owns everything but what was passed.
+    """The serving process's handle on the consensus process.
 
-    `pipe` is a non-blocking socket; `to_serving` is the bell to listen to, `to_consensus` the one
-    `reader` rings. Whoever made it must `close` it; that also ends and reaps the process.
+    `pipe` is a non-blocking socket. `to_serving` is the bell to listen to, and `to_consensus` the
+    one that `reader` rings. The handle owns everything except the descriptors passed to
+    `start_child`. The caller must `close` it, which also kills and reaps the process.
     """
 
     def __init__(
@@ -84,19 +85,19 @@ class Child:
         return self._process.poll()
 
     def wait(self, seconds: float | None = None) -> int:
-        """Wait for its end and return its exit status. Raises TimeoutError after `seconds`."""
+        """Wait for it to exit and return its status. Raises TimeoutError after `seconds`."""
         try:
             return self._process.wait(seconds)
         except subprocess.TimeoutExpired as error:
             raise TimeoutError(f"process {self.pid} still runs after {seconds} s") from error
 
     def kill(self) -> None:
-        """End it now (SIGKILL) and reap it; nothing happens if it is gone already."""
+        """Kill it with SIGKILL and reap it. Does nothing if it has already exited."""
         self._process.kill()
         self._process.wait()
 
     def how(self) -> str:
-        """How it ended, in words for a log line."""
+        """Describe how it exited, for a log message."""
         status = self.poll()
         if status is None:
             return "it still runs"
@@ -107,7 +108,7 @@ class Child:
         return f"exit status {status}"
 
     def close(self) -> None:
-        """End it if it runs and give all back that connects it; views into the ring stay valid."""
+        """Kill it if it is running, and close all connections. Views into the ring stay valid."""
         if self._process.poll() is None:
             self.kill()
         self.pipe.close()
@@ -118,7 +119,7 @@ class Child:
 
 
 class Ends(NamedTuple):
-    """The child's ends, as its command line named them."""
+    """The child's ends of the connections, as named on its command line."""
 
     pipe: socket.socket
     ring: Ring
@@ -136,10 +137,10 @@ def start_child(
     ring_bytes: int = RING_BYTES,
     module: str = CONSENSUS_MODULE,
 ) -> Child:
-    """Start the consensus process; `listen_fd` and `lock_fd` are shared with it and stay yours.
+    """Start the consensus process. It shares `listen_fd` and `lock_fd`, which the caller keeps.
 
-    Raises StartError when the interpreter's path is unknown and OSError when the system refuses.
-    `module` is what to run instead, for tests.
+    Tests may run another `module`. Raises StartError if the interpreter's path is unknown, and
+    OSError if the system refuses.
     """
     if not sys.executable:
         raise StartError("the path of the Python interpreter is unknown (sys.executable is empty)")
@@ -190,7 +191,7 @@ def _is_open(fd: int) -> bool:
 
 
 def _above_stdio(fd: int, lent: contextlib.ExitStack) -> int:
-    """`fd`, or a copy of it where a program without standard streams got one of their numbers."""
+    """Return `fd`, or a copy if it is 0, 1 or 2, as happens without standard streams."""
     if fd > 2:
         return fd
     copy = fcntl.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, 3)
@@ -215,7 +216,7 @@ def interpreter_flags() -> list[str]:
 
 
 def child_environment() -> dict[str, str]:
-    """The child's environment: this one's, but for what would change which code it runs."""
+    """Our environment, minus the variables that would change which code the child runs."""
     environment = {k: v for k, v in os.environ.items() if k not in VARIABLES_DROPPED}
     folders = [folder for folder in sys.path if os.path.isabs(folder)]
     environment[boot.PATH_VARIABLE] = os.pathsep.join(folders)
@@ -225,10 +226,10 @@ def child_environment() -> dict[str, str]:
 
 
 def take_ends(arguments: Sequence[str]) -> Ends:
-    """In the child: the ends that the command line `arguments` name, now this process's own.
+    """In the child, adopt the descriptors named in `arguments` and mark them close-on-exec.
 
-    From here on no further exec inherits them. Raises ConfigError for arguments that no parent
-    would write, OSError or InvariantError for descriptors that are not what they should be.
+    Raises ConfigError for malformed arguments, and OSError or InvariantError if a descriptor is not
+    what it should be.
     """
     named = dict(zip(arguments[::2], arguments[1::2], strict=False))
     if len(arguments) != 2 * len(OPTIONS) or sorted(named) != sorted(OPTIONS):
