@@ -1,11 +1,11 @@
-"""A command of our own: CAS key expected value, an atomic compare and set.
+"""A custom command: CAS key expected value, an atomic compare-and-set.
 
-It answers `expected` when the value was set, otherwise what the key holds instead; the word
-`none` stands for a key that does not exist.
+It returns `expected` if it set the value, and otherwise the key's current value. The word `none`
+stands for a key that does not exist.
 
-python3 cas.py -a 127.0.0.1:5010 -i 1
-redis-cli -p 5010 cas owner none ann     -> "none": ann owns it now
-redis-cli -p 5010 cas owner none bob     -> "ann": bob came late
+    python3 cas.py -a 127.0.0.1:5010 -i 1
+    redis-cli -p 5010 cas owner none ann     -> "none": ann owns it now
+    redis-cli -p 5010 cas owner none bob     -> "ann": bob was too late
 """
 
 from pyraft_fast import raft

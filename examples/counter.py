@@ -9,7 +9,7 @@ from pyraft_fast import raft
 from pyraft_fast.client import Client
 
 node = raft.make_default_node(variable="NODE")
-node.start()  # in gunicorn's first process, of which the workers are copies without a node
+node.start()  # in gunicorn's master process; the forked workers have no node
 client = Client(node.addr)
 app = Flask(__name__)
 

@@ -1,4 +1,4 @@
-"""Feature flags. Who connects to port + 100 gets a line for each flag, and for each change.
+"""Feature flags. A client on port + 100 gets a line for each flag, and for each change.
 
 python3 flags.py -i 1 -a 127.0.0.1:5010
 redis-cli -p 5010 config.set dark-mode on

@@ -1,12 +1,11 @@
-"""Nodes check a list of targets, write what they see into the replicated state, and the leader
-decides: a target is down when two thirds of the nodes say so.
+"""A distributed health check: a target is down when two thirds of the nodes say so.
 
-A target is HOST:PORT and is up when it takes a TCP connection.
+A target is HOST:PORT, and is up if it accepts a TCP connection.
 
-python3 ping_monitor.py -a 127.0.0.1:5010 -i 1 --targets 127.0.0.1:80,127.0.0.1:22
+    python3 ping_monitor.py -a 127.0.0.1:5010 -i 1 --targets 127.0.0.1:80,127.0.0.1:22
 
-One thread with an event loop lives as long as the program. All nodes check, and the one that leads
-decides, too. After a change of leader the new one reports what is down once more.
+On every node, one long-lived thread checks the targets and writes the results to the replicated
+state. The leader also counts the votes. A new leader reports the failed targets once more.
 """
 
 import argparse
@@ -17,7 +16,7 @@ from pyraft_fast import raft
 
 
 class PingMonitor(raft.RaftNode):
-    """A node that also watches."""
+    """A node that also checks the targets."""
 
     async def watch(self):
         self.fails = {}
@@ -28,7 +27,7 @@ class PingMonitor(raft.RaftNode):
                 for target in self.args.targets:
                     await self.decide(target)
             else:
-                self.down.clear()  # what this node knew may be old when it leads again
+                self.down.clear()  # would be stale by the time this node leads again
             await asyncio.sleep(self.args.every)
 
     async def check(self, target):
@@ -45,7 +44,7 @@ class PingMonitor(raft.RaftNode):
     async def vote(self, target, fails):
         try:
             await self.request_async("hset", f"hc_{target}", self.nid, fails)
-        except raft.RaftException as error:  # no leader right now: say it again next time
+        except raft.RaftException as error:  # no leader right now; retry in the next round
             self.log_warn(f"vote on {target} not counted: {error}")
         else:
             self.fails[target] = fails

@@ -1,4 +1,4 @@
-"""Jobs that run every so many seconds, each time on one of the nodes that live.
+"""Periodic jobs. Each run happens on one of the live nodes.
 
 python3 scheduler.py -i 1 -a 127.0.0.1:5010
 redis-cli -p 5010 schedule.every greet 5 hello
@@ -17,7 +17,7 @@ async def main():
                 run = await node[Schedule].claim(lease=10, wait=None)
                 print(f"{run.due:%T} {run.name}: {run.body}", flush=True)
                 await node[Schedule].done(run.name, run.due)
-            except RaftException:  # nobody leads for a moment
+            except RaftException:  # no leader right now
                 await asyncio.sleep(0.5)
 
 

@@ -1,12 +1,12 @@
-"""The leader reports sessions that were not renewed for a minute.
+"""The leader reports sessions that have not been renewed for a minute.
 
-A session is a key session_NAME that holds the epoch second of its last sign of life:
+A session is a key session_NAME that holds the time it was last seen, in epoch seconds:
 
-python3 session_checker.py -a 127.0.0.1:5010 -i 1 --every 5
-redis-cli -p 5010 set session_ann $(date +%s)
+    python3 session_checker.py -a 127.0.0.1:5010 -i 1 --every 5
+    redis-cli -p 5010 set session_ann $(date +%s)
 
-One thread lives as long as the program and works while its node leads. A new leader may report a
-session that the old one has reported, too.
+One long-lived thread does the work whenever its node leads. A new leader may report a session that
+the old one has already reported.
 """
 
 import argparse

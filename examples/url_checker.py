@@ -1,13 +1,12 @@
 """The leader, and only the leader, checks every URL stored under a key that starts with url_.
 
-python3 url_checker.py -a 127.0.0.1:5010 -i 1 --every 5
-redis-cli -p 5010 set url_docs http://127.0.0.1:8000/
-redis-cli -p 5010 get state_url_docs
+    python3 url_checker.py -a 127.0.0.1:5010 -i 1 --every 5
+    redis-cli -p 5010 set url_docs http://127.0.0.1:8000/
+    redis-cli -p 5010 get state_url_docs
 
-One thread lives as long as the program and works while its node leads, however often that changes:
-so there are never two on one node. Another node may lead before this one knows, and both check for
-a moment. What they find goes through the log with the term of who found it, and `found` refuses a
-leader of the past.
+One long-lived thread does the work whenever its node leads, so a node never runs two checkers. A
+deposed leader may keep checking for a moment before it finds out. Each result therefore carries its
+author's term, and `found` rejects results from an old leader.
 """
 
 import argparse
@@ -52,7 +51,7 @@ def check_all(node, term):
 
 def check_urls(node):
     while not node.shutdown_flag:
-        term = node.term  # before the state: it may be too old then, and never too new
+        term = node.term  # read before the state, so that it is never too new
         if node.state == "l":
             check_all(node, term)
         node.shutdown_event.wait(node.args.every)

@@ -1,15 +1,15 @@
-"""`pyraft-fast bench`: our nodes and the peers on this machine, measured in turn and drawn.
+"""`pyraft-fast bench`: measure our nodes and other servers on this machine, and chart the results.
 
-Everything is driven from outside: programs are started, spoken to over their own protocols, and
-watched through /proc and INFO. Nothing of a node's inside is imported, so that a figure cannot
-depend on it. The parts:
+Everything is driven from outside. Servers are started as programs, loaded over their own protocols,
+and observed through /proc and INFO. No node internals are imported, so no figure depends on them.
 
-- `model`: a point (what is measured), a figure (what came out), medians and ratios;
-- `works`: the commands that can be measured;
-- `peers`, `foreign`: how each kind of server is started, found and stopped;
-- `generator`, `replies`, `load`: the load, open or closed loop, or redis-benchmark's;
-- `measure`: CPU, wake-ups, memory and fsyncs of processes;
-- `suites`: which points are measured on which servers; `scenes`: what is not a rate;
-- `targets`: the ratios this project wants, and what was reached;
-- `report`, `draw`, `run`: text, JSON, HTML, and the command itself.
+- `model`: points (what to measure), figures (the results), medians and ratios
+- `works`: the commands that can be measured
+- `peers`, `foreign`: how to start, find and stop each kind of server
+- `generator`, `replies`, `load`: open-loop and closed-loop load, ours or redis-benchmark's
+- `measure`: CPU time, wake-ups, memory and fsyncs of processes
+- `suites`: which points are measured on which servers
+- `scenes`: measurements other than rates
+- `targets`: the project's performance goals
+- `report`, `draw`, `run`: text and JSON, HTML, and the command line
 """

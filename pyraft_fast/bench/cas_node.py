@@ -8,7 +8,7 @@ from pyraft_fast import raft
 
 
 def do_cas(node: Any, words: list[str]) -> Any:
-    """Set a key to a value if it holds what is expected; answers what it held."""
+    """Set a key if it has the expected value, and return its previous value."""
     _, key, expected, value = words
     held = node.data.get(key)
     if held != expected:

@@ -1,4 +1,4 @@
-"""Which curves are drawn of which suite."""
+"""Choose the charts for each suite."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ FIXED_TICKS: Final = {"clients", "pipeline", "size", "nodes"}
 def charts_of(
     suite: Suite, results: Results, titles: dict[str, str], argv: Sequence[str]
 ) -> list[Chart]:
-    """The curves of one suite; none for a suite that is a table."""
+    """The charts of one suite, or none if it is shown only as a table."""
     figures = [f for f in results.medians(suite.name) if not f.error]
     command = _command(suite, argv)
     if not figures or not suite.axis:

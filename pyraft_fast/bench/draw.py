@@ -1,4 +1,4 @@
-"""Curves as SVG, in one HTML page that needs nothing else: no script, no font, no network."""
+"""Draw charts as SVG in a self-contained HTML page, without scripts or external resources."""
 
 from __future__ import annotations
 
@@ -33,22 +33,22 @@ svg text { fill: var(--soft) } svg .name { fill: var(--ink) }
 
 @dataclasses.dataclass
 class Chart:
-    """Several lines over one axis; logarithmic where the range wants it."""
+    """Several series over one x axis, which is logarithmic if its range is wide."""
 
     title: str
     caption: str  # what was measured, in words
-    command: str  # and the command that measures it
+    command: str  # the command that repeats the measurement
     x_label: str
     y_label: str
     series: dict[str, list[tuple[float, float]]]
     y_log: bool = False
-    x_ticks: Sequence[float] | None = None  # where the values are few and known
+    x_ticks: Sequence[float] | None = None  # explicit ticks, if there are only a few values
     x_bytes: bool = False
-    kinds: int = 1  # lines of one colour that follow each other, told apart by their dashes
+    kinds: int = 1  # consecutive series that share a colour and differ in their dashes
 
 
 class Axis:
-    """Values to places between two ends of the picture."""
+    """Maps values to coordinates between `begin` and `end`."""
 
     def __init__(self, low: float, high: float, begin: float, end: float, log: bool) -> None:
         self.log = log and low > 0
@@ -105,7 +105,7 @@ def label_of(value: float, as_bytes: bool = False) -> str:
 
 
 def svg(chart: Chart) -> str:
-    """One picture. Points whose value is unknown have to be left out by the caller."""
+    """Draw one chart. The caller must leave out points without a value."""
     points = [point for line in chart.series.values() for point in line]
     if not points:
         return ""

@@ -1,7 +1,7 @@
-"""Peers from elsewhere: etcd over its JSON gateway, PyPI's pyraft, pysyncobj inside itself.
+"""Other replicated servers: etcd through its JSON gateway, PyPI's pyraft, and pysyncobj.
 
-Neither is a dependency: pyraft and pysyncobj are looked for in the Python interpreter named by
-`--peer-python`, and whatever is not there is named with its package and left out.
+None of them is a dependency. pyraft and pysyncobj are imported by the `--peer-python` interpreter.
+A missing server is skipped, with a note on how to install it.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ DRIVER = Path(__file__).with_name("syncobj_driver.py")
 
 
 def need_module(python: str, module: str) -> None:
-    """Raises NotHere when an interpreter cannot import a module."""
+    """Raise NotInstalled if the interpreter cannot import `module`."""
     line = [python, "-c", f"import {module}"]
     try:
         done = subprocess.run(line, capture_output=True, cwd="/").returncode
@@ -49,7 +49,7 @@ def exchange(port: int, request: bytes) -> bytes:
 
 
 class Etcd(Server):
-    """etcd, a cluster of three, spoken to through its JSON gateway."""
+    """An etcd cluster, accessed through its JSON gateway."""
 
     protocol = "etcd"
     works = ("SET", "GET")
@@ -96,7 +96,7 @@ class Etcd(Server):
 class Pyraft(Server):
     """PyPI's pyraft, nothing on disk; its members find each other by -e."""
 
-    plain_redis = False  # redis-benchmark stumbles over its error lines
+    plain_redis = False  # redis-benchmark cannot parse its error replies
     works = ("SET", "GET")
 
     def __init__(self, name: str, nodes: int, python: str) -> None:
@@ -134,14 +134,14 @@ class Pyraft(Server):
         return next(port for port in self._ports if port != leader)
 
     def stop(self) -> None:
-        """End all; its threads take no notice of a polite signal for long."""
+        """Kill all nodes, because their threads are slow to react to SIGTERM."""
         for program in self.programs:
             program.kill()
         self.programs = []
 
 
 class Pysyncobj(Server):
-    """pysyncobj, three processes, nothing on disk; its leader makes the load inside itself."""
+    """An in-memory pysyncobj cluster, whose leader generates the load in its own process."""
 
     protocol = "driver"
     works = ("SET",)
@@ -165,7 +165,7 @@ class Pysyncobj(Server):
         self.until(lambda: self._leader() is not None)
 
     def _leader(self) -> Path | None:
-        """The folder of the node that leads: it holds a file that says so."""
+        """The leader's folder, as shown by the `leads` file in it."""
         found = [p for p in self._folder.glob("node*/leads") if p.read_text() == "yes"]
         return found[0].parent if found else None
 
@@ -174,9 +174,9 @@ class Pysyncobj(Server):
         return 0
 
     def drive(self, point: Point) -> dict[str, Any]:
-        """Have the leader do the point's requests; returns what it measured.
+        """Have the leader run the point's requests, and return its measurements.
 
-        Raises RuntimeError when it does not come to an end.
+        Raises RuntimeError on a timeout.
         """
         leader = self._leader()
         if leader is None:

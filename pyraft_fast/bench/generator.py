@@ -1,13 +1,13 @@
-"""Our own load: open loop at a fixed rate, or closed loop, over plain sockets.
+"""Our load generator: an open loop at a fixed rate or a closed loop, over plain sockets.
 
     python -m pyraft_fast.bench.generator --port PORT --work SET --rate 20000 --requests 100000
 
-In the open loop a request is due at its time whether or not the server has answered the earlier
-ones, and its latency counts from the time it was due, not from when it was sent: a server that
-stands still for 100 ms is charged for every request of these 100 ms (no coordinated omission).
-What the generator itself came too late is reported (`lag_p99_ms`), and how much of a processor
-it used. One thread, requests encoded beforehand, waits of microseconds instead of the
-milliseconds that epoll rounds to. The result is one line of JSON.
+In the open loop, each request is due at a fixed time, whether or not earlier ones were answered.
+Its latency counts from that time, so a server that stalls for 100 ms is charged for every request
+that was due meanwhile (no coordinated omission).
+
+The generator uses one thread, pre-encoded requests, and microsecond waits instead of epoll's
+milliseconds. It prints one line of JSON, including its own lag (`lag_p99_ms`) and CPU use.
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ from pyraft_fast.bench.model import percentile
 from pyraft_fast.bench.replies import HttpReplies, Replies, RespReplies, encode
 from pyraft_fast.bench.works import DATA, RANDOM, WORKS, value
 
-POOL_BYTES: Final = 32 << 20  # of requests encoded beforehand
+POOL_BYTES: Final = 32 << 20  # pre-encoded requests
 POOL_REQUESTS: Final = 50_000
-STALL_SECONDS: Final = 30.0  # without any answer: give up
+STALL_SECONDS: Final = 30.0  # give up after this long without an answer
 RECEIVE_BYTES: Final = 1 << 18
 
 
 def requests_of(protocol: str, work: str, keys: int, size: int, total: int) -> list[bytes]:
-    """Requests with random keys, ready to be sent; they repeat when a run needs more.
+    """Encode a pool of requests with random keys.
 
-    Raises ValueError for a work the protocol cannot do.
+    A long run cycles through it. Raises ValueError if the protocol does not support the command.
     """
     dice = random.Random(1)
     data = value(size)
@@ -82,14 +82,16 @@ class Connection:
         self.replies: Replies = RespReplies() if protocol == "resp" else HttpReplies()
         self.due: deque[float] = deque()
         self.out = bytearray()
-        self.waiting = False  # for the socket to take more
+        self.waiting = False  # for the socket to become writable
 
     def _wait_until_accepted(self) -> None:
-        """Where few connections may wait for a server's `accept` (one at PyPI's pyraft), the kernel
-        drops others and tries again a second later: 50 clients took 20 s to connect.
+        """Wait for the answer to a PING, so that connections do not overflow the backlog.
+
+        PyPI's pyraft has a backlog of one. The kernel drops further connections and retries a
+        second later, so 50 clients would take 20 s to connect.
         """
         self.socket.sendall(encode("PING"))
-        greeting = RespReplies()  # of its own: a server may not know the command
+        greeting = RespReplies()  # not counted, since the server may not know PING
         while data := self.socket.recv(RECEIVE_BYTES):
             if greeting.feed(data):
                 return
@@ -102,7 +104,7 @@ class Connection:
             del self.out[:sent]
 
     def receive(self) -> int:
-        """Read what is there; returns how many requests were answered."""
+        """Read the available bytes, and return how many requests they answer."""
         try:
             data = self.socket.recv(RECEIVE_BYTES)
         except BlockingIOError:
@@ -113,10 +115,10 @@ class Connection:
 
 
 class Load:
-    """Connections under load until `total` requests were answered."""
+    """Keeps connections under load until `total` requests are answered."""
 
     def __init__(self, args: argparse.Namespace) -> None:
-        self.waiter = select.epoll()  # first, so that select() can take its number
+        self.waiter = select.epoll()  # first, so that its descriptor is low enough for select()
         self.total: int = args.requests
         self.depth: int = args.pipeline
         self.rate: float = args.rate
@@ -130,7 +132,7 @@ class Load:
         self.sent = 0
 
     def run(self) -> dict[str, Any]:
-        """Carry the load out; returns the result as plain data."""
+        """Run the load, and return the result as plain data."""
         gc.collect()
         gc.disable()
         used = _cpu_seconds()
@@ -158,7 +160,7 @@ class Load:
             self._flush(connection)
 
     def _send_due(self) -> float:
-        """Open loop: everything that is due now; returns the seconds until the next is."""
+        """Open loop: send all due requests, and return the seconds until the next one."""
         now = time.perf_counter()
         until = min(self.total, int((now - self.began) * self.rate) + 1)
         touched: dict[int, Connection] = {}
@@ -184,7 +186,7 @@ class Load:
             self.waiter.modify(connection.socket.fileno(), wanted)
 
     def _wait(self, seconds: float) -> None:
-        """Take answers that are there, or that come within the time."""
+        """Process the answers that arrive within `seconds`."""
         select.select([self.waiter.fileno()], [], [], seconds)
         for number, what in self.waiter.poll(0):
             connection = self.by_number[number]
@@ -226,7 +228,7 @@ def _cpu_seconds() -> float:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Entry point; exit status 1 when the server could not be spoken to."""
+    """Run the generator. The exit status is 1 if the server is unreachable."""
     parser = argparse.ArgumentParser(prog="python -m pyraft_fast.bench.generator")
     parser.add_argument("--port", type=int, required=True)
     parser.add_argument("--protocol", choices=("resp", "etcd"), default="resp")

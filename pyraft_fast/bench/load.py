@@ -1,8 +1,8 @@
-"""One run of one point: which program makes the load, its command line, and what it said.
+"""Run one point: choose a load generator, build its command line, and parse its output.
 
-redis-benchmark where it is on the machine and can do it: it costs a fraction of what a Python
-program does, so that more of the machine is the server's. Our own generator for everything else:
-fixed rates, protocols other than RESP, servers redis-benchmark cannot talk to.
+redis-benchmark is preferred, because it needs far less CPU than Python and leaves more for the
+server. Our own generator covers the rest: fixed rates, protocols other than RESP, and servers that
+redis-benchmark cannot talk to.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ RUN_SECONDS_MAX = 600.0
 
 @functools.lru_cache(maxsize=1)
 def redis_benchmark() -> str | None:
-    """Path of a redis-benchmark that tells percentiles (6.2 and later), None when there is none."""
+    """The path of a redis-benchmark that reports percentiles (6.2 or later), or None."""
     program = shutil.which(REDIS_BENCHMARK)
     if program is None:
         return None
@@ -45,7 +45,7 @@ def redis_benchmark() -> str | None:
 
 
 def generator_for(point: Point, protocol: str, plain_redis: bool = True) -> str:
-    """Which program makes this load; `plain_redis`: the server suffers redis-benchmark."""
+    """Choose the load generator. `plain_redis` means that redis-benchmark works on the server."""
     work = WORKS[point.work]
     fits = work.test or point.size <= ARGUMENT_BYTES_MAX
     if protocol == "resp" and plain_redis and not point.rate and fits and redis_benchmark():
@@ -54,7 +54,7 @@ def generator_for(point: Point, protocol: str, plain_redis: bool = True) -> str:
 
 
 def command_of(generator: str, point: Point, port: int, protocol: str) -> list[str]:
-    """The command line of one run, which repeats it against a server on that port."""
+    """The command line for one run against the server on `port`."""
     keys = WORKS[point.work].numbers or point.keys
     if generator == OWN:
         line = [sys.executable, "-m", "pyraft_fast.bench.generator", "--port", str(port)]
@@ -73,9 +73,9 @@ def command_of(generator: str, point: Point, port: int, protocol: str) -> list[s
 
 
 def run_command(line: list[str]) -> tuple[str, float]:
-    """Run a load to its end: (what it printed, CPU seconds it used).
+    """Run a load generator, and return its output and CPU seconds.
 
-    Raises RuntimeError with what it said when it failed.
+    Raises RuntimeError with the output if it fails.
     """
     process = subprocess.Popen(
         line, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
@@ -83,7 +83,7 @@ def run_command(line: list[str]) -> tuple[str, float]:
     watch = threading.Timer(RUN_SECONDS_MAX, process.kill)
     watch.start()
     try:
-        # Its times are wanted, so it is reaped by hand once its output has ended.
+        # Reap it with wait4, which also returns its CPU time.
         text = process.stdout.read().decode(errors="replace") if process.stdout else ""
         _, status, usage = os.wait4(process.pid, 0)
         process.returncode = os.waitstatus_to_exitcode(status)
@@ -100,9 +100,9 @@ def run_command(line: list[str]) -> tuple[str, float]:
 
 
 def parse(generator: str, text: str, cpu_seconds: float) -> dict[str, Any]:
-    """What a run printed: rate, p50_ms, p99_ms, p999_ms, generator_cpu, lag_p99_ms.
+    """Parse a run's output into rate, p50_ms, p99_ms, p999_ms, generator_cpu and lag_p99_ms.
 
-    Raises RuntimeError when it holds an error, or is not understood.
+    Raises RuntimeError if the output reports an error or cannot be parsed.
     """
     if generator == OWN:
         return _parse_own(text)
@@ -148,7 +148,7 @@ def parse_redis_benchmark(text: str, cpu_seconds: float) -> dict[str, Any]:
 
 
 def prepare(port: int, work: str, requests: int) -> None:
-    """What a work needs to find something: as many elements as it will take away, no more."""
+    """Reset a command's key, and give it exactly as many elements as the run needs."""
     verb = WORKS[work].after
     key = WORKS[verb].words[1] if verb else WORKS[work].fresh
     if not key:
@@ -165,7 +165,7 @@ def prepare(port: int, work: str, requests: int) -> None:
 
 
 def fill(port: int, keys: int, size: int, begin: int = 0, prefix: str = "key") -> None:
-    """Set every key from `begin` below `keys`, named as redis-benchmark does, to a value."""
+    """Set the keys numbered `begin` to `keys` - 1, named as redis-benchmark names them."""
     data = value(size)
     step = max(1, min(FILL_BATCH_KEYS, FILL_BATCH_BYTES // (size + 64)))
     with contextlib.closing(Client(port, 60)) as client:

@@ -1,7 +1,7 @@
-"""What processes use: CPU and wake-ups from /proc, memory, fsyncs by perf where it may.
+"""Measure processes: CPU, wake-ups and memory from /proc, and fsyncs with perf if permitted.
 
-A wake-up is a voluntary context switch: a thread that waited and was woken. Memory is PSS where
-the kernel tells it, so that pages that processes share are counted once.
+A wake-up is a voluntary context switch. Memory is PSS if the kernel reports it, so that shared
+pages are counted once.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path
 TICKS = os.sysconf("SC_CLK_TCK")
 PERF_EVENTS = ",".join(
     f"syscalls:sys_enter_{call}" for call in ("fdatasync", "fsync", "pwritev2")
-)  # the last is how our log is written: each syncs what it writes
+)  # our log is written with pwritev2, which syncs as it writes
 
 
 def cpu_seconds(pid: int) -> float:
@@ -88,9 +88,9 @@ class Usage:
 
 
 class SyncCounter:
-    """Counts syncs of processes by perf (PERF_EVENTS); counts nothing where it may not.
+    """Counts the syncs of processes with perf (PERF_EVENTS), if that is permitted.
 
-    perf tells that it counts, so that the load begins after it and not at about the same time.
+    The constructor waits until perf is counting, so that the start of the load is not missed.
     """
 
     def __init__(self, pids: Iterable[int]) -> None:
@@ -114,14 +114,14 @@ class SyncCounter:
             answer = -1
             with contextlib.suppress(OSError):
                 os.write(write, b"enable\n")
-                os.read(answered, 16)  # ends too when perf does
+                os.read(answered, 16)  # also returns if perf exits
         finally:
             for number in (read, write, answered, answer):
                 if number >= 0:
                     os.close(number)
 
     def stop(self) -> int | None:
-        """Calls since the beginning; None when perf is missing or may not count."""
+        """Stop, and return the number of calls, or None if perf is missing or not permitted."""
         try:
             if self._process is None:
                 return None

@@ -1,4 +1,4 @@
-"""What a key costs in memory, by the form of its value, beside redis."""
+"""Memory per key for several kinds of value, compared with Redis."""
 
 from __future__ import annotations
 
@@ -17,25 +17,25 @@ from pyraft_fast.bench.runner import Runner
 MEMBERS: Final = 5
 COMMANDS_AT_ONCE: Final = 500
 CONNECT_SECONDS: Final = 60
-SETTLE_SECONDS: Final = 6.0  # a node lets go of the log that its files have
-BYTES_MAX: Final = 2000  # that a key may need: what must be free before it begins
+SETTLE_SECONDS: Final = 6.0  # time for a node to drop its in-memory log
+BYTES_MAX: Final = 2000  # free memory required per key
 TEXT: Final = "x" * 1020 + "\U0001f600"  # 1 KB, and one character that is not ASCII
 
 Commands = Iterable[tuple[str | bytes, ...]]
 
 
 class Form(NamedTuple):
-    """Commands that fill a server, one for each of so many keys or elements."""
+    """A kind of value, with the commands that create a given number of keys or elements."""
 
     title: str
     commands: Callable[[int], Commands]
-    share: float = 1.0  # of the keys that are asked for
+    share: float = 1.0  # fraction of the requested number of keys
 
 
 def _one_each(
     *words: str, extra: Callable[[int], Sequence[str]] = lambda _: ()
 ) -> Callable[[int], Commands]:
-    """`words` with a key of its own behind the first, for each key."""
+    """Repeat a command once per key, inserting the key after the command's name."""
 
     def commands(keys: int) -> Commands:
         return ((words[0], f"key:{at:012d}", *words[1:], *extra(at)) for at in range(keys))
@@ -68,7 +68,7 @@ FORMS: Final = (
 
 
 def memory(runner: Runner, names: Sequence[str]) -> None:
-    """Bytes a key, of a single node and of redis, each form on servers of its own."""
+    """Measure bytes per key on one node and on Redis, with fresh servers for each form."""
     for form in FORMS:
         count = max(1, int(runner.level.many_keys * form.share))
         if count * BYTES_MAX > available_bytes():
@@ -83,7 +83,7 @@ def memory(runner: Runner, names: Sequence[str]) -> None:
 
 
 def _cost_of(one: Server, commands: Commands) -> int:
-    """What a server's memory grows by."""
+    """How much the commands make a server's memory grow."""
     before = memory_bytes(one.processes().values())
     with contextlib.closing(Client(one.port(), CONNECT_SECONDS)) as client:
         for some in _in_parts(iter(commands)):

@@ -1,7 +1,7 @@
-"""What is measured, what came out, and how many runs become one figure.
+"""Measurement points, their results, and medians over several runs.
 
-Rates are operations a second, latencies milliseconds, CPU microseconds an operation, memory bytes.
-A figure that could not be taken is None, never zero.
+Rates are in operations per second, latencies in milliseconds, CPU in microseconds per operation,
+and memory in bytes. A figure that could not be measured is None, never zero.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from typing import Any
 
 @dataclasses.dataclass(frozen=True)
 class Point:
-    """One load: which command, by how many clients, how deep, on how much data.
+    """One load: a command, the number of clients, the pipeline depth and the data size.
 
-    `rate` 0 means a closed loop: each client sends again when it was answered. Otherwise requests
-    are due at that rate, whatever the server does, for `requests / rate` seconds.
+    A `rate` of 0 means a closed loop, in which each client sends again when it gets its answer.
+    Otherwise requests are due at that rate for `requests / rate` seconds, whatever the server does.
     """
 
     suite: str
@@ -26,17 +26,17 @@ class Point:
     clients: int = 50
     pipeline: int = 1
     size: int = 64  # bytes of a value
-    keys: int = 100_000  # keys are drawn from that many
+    keys: int = 100_000  # the size of the key space
     requests: int = 100_000
     rate: int = 0
     via: str = "leader"  # or "follower"
-    filled: int = 0  # keys the server was filled with before, one after the other
-    share: float = 0.0  # of the highest rate, set where the rate was derived from it
+    filled: int = 0  # keys stored before the run
+    share: float = 0.0  # fraction of the maximum rate, if `rate` is derived from it
 
 
 @dataclasses.dataclass
 class Figure:
-    """What one run of a point on one server gave."""
+    """The result of running a point once on one server."""
 
     server: str
     point: Point
@@ -57,19 +57,19 @@ class Figure:
 
     @property
     def cpu_total_us(self) -> float | None:
-        """CPU of all processes of the server, an operation."""
+        """CPU per operation, summed over the server's processes."""
         return sum(self.cpu_us.values()) if self.cpu_us else None
 
 
 @dataclasses.dataclass
 class Fact:
-    """One figure that is no load's: memory, a pause, a start."""
+    """A measurement other than a load's result, such as memory, a pause or startup time."""
 
     name: str
     server: str
     value: float | None
     unit: str
-    how: str  # what was done, for people who want to repeat it
+    how: str  # how to repeat it
     round: int = 0
     error: str = ""
 
@@ -78,12 +78,12 @@ FIGURES = (
     "rate", "p50_ms", "p99_ms", "p999_ms", "wakeups_s", "fsyncs_s", "commands_per_batch",
     "generator_cpu", "lag_p99_ms",
 )  # fmt: skip
-GENERATOR_BUSY = 0.9  # of one processor: above it, the load is what was measured
+GENERATOR_BUSY = 0.9  # above this share of a CPU, the generator is the bottleneck
 
 
 def percentile(ordered: Sequence[float], share: float) -> float:
     """The value at `share` (0 to 1) of sorted values, by nearest rank. Needs at least one."""
-    rank = max(1, -(-len(ordered) * round(share * 10_000) // 10_000))  # ceil, without float dust
+    rank = max(1, -(-len(ordered) * round(share * 10_000) // 10_000))  # ceil, in integers
     return ordered[min(rank, len(ordered)) - 1]
 
 
@@ -94,9 +94,9 @@ def median_of(values: Iterable[float | None]) -> float | None:
 
 
 def median_figure(figures: Sequence[Figure]) -> Figure:
-    """One figure of several rounds of one point on one server: each column's median.
+    """Combine the rounds of one point on one server into the median of each column.
 
-    The error of a round stays in sight only when no round succeeded.
+    An error is reported only if every round failed.
     """
     good = [figure for figure in figures if not figure.error] or list(figures)
     result = dataclasses.replace(good[-1], cpu_us={})
@@ -109,7 +109,7 @@ def median_figure(figures: Sequence[Figure]) -> Figure:
 
 
 class Results:
-    """All that was measured, in the order it was."""
+    """All measurements, in the order they were taken."""
 
     def __init__(self) -> None:
         self.figures: list[Figure] = []
@@ -143,7 +143,7 @@ class Results:
         return list(dict.fromkeys(figure.point.suite for figure in self.figures))
 
     def to_json(self) -> dict[str, Any]:
-        """Plain data of everything, single runs too."""
+        """Everything as plain data, including single runs."""
         return {
             "medians": [_plain(figure) for figure in self.medians()],
             "runs": [_plain(figure) for figure in self.figures],
@@ -152,7 +152,7 @@ class Results:
 
 
 def _across_rounds(point: Point) -> Point:
-    """The same load in every round: how many requests and which rate a round may choose."""
+    """Normalize the fields that vary between rounds: the request count and a derived rate."""
     rate = 1 if point.share else point.rate
     return dataclasses.replace(point, rate=rate, requests=0)
 

@@ -1,4 +1,4 @@
-"""What others notice of a client that sends very much, and what a server costs at rest."""
+"""How long a heavy client delays others, and how much CPU an idle server uses."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from pyraft_fast.bench.probe import Probe
 from pyraft_fast.bench.replies import Client, encode
 from pyraft_fast.bench.runner import Runner
 
-REST_SHARE: Final = 10.0  # of the length of a run
+REST_SHARE: Final = 10.0  # as a multiple of a run's length
 LOAD_SHARE: Final = 4.0
-KEY_BYTES: Final = 700  # that a key may need: what must be free before it begins
+KEY_BYTES: Final = 700  # free memory required per key
 VALUE_BYTES: Final = 16
 PIPELINE: Final = 50_000  # commands that are sent before an answer is read
 LARGE_BYTES: Final = 32 << 20
-# As many as a node carries out again at a start: then it writes a snapshot (docs/operations.md).
+# About the most that a node replays at startup, since more trigger a snapshot (docs/operations.md).
 LOG_COMMANDS: Final = 2_900_000
 
 
 def pauses(runner: Runner, names: Sequence[str]) -> None:
-    """Of a single node and of redis, one after the other."""
+    """Measure pauses on one node and on Redis."""
     keys, seconds = runner.level.many_keys, runner.level.seconds * LOAD_SHARE
     if keys * KEY_BYTES > available_bytes():
         runner.note(f"too little memory for {keys:,} keys: pauses are left out")
@@ -55,7 +55,7 @@ def pauses(runner: Runner, names: Sequence[str]) -> None:
 
 
 def _rest(runner: Runner, one: Server) -> None:
-    """Processor time of all processes while nobody asks for anything."""
+    """Measure the CPU use of an idle server."""
     runner.say(f"pauses: {one.title} is at rest")
     seconds = runner.level.seconds * REST_SHARE
     time.sleep(1.0)
@@ -70,7 +70,7 @@ def _rest(runner: Runner, one: Server) -> None:
 def _longest(
     runner: Runner, one: Server, title: str, how: str, burden: Callable[[int], None]
 ) -> None:
-    """The longest answer to another client."""
+    """Measure the worst latency that another client sees while `burden` runs."""
     runner.say(f"pauses: {one.title}, {title}")
     probe = Probe(one.port())
     probe.start()
@@ -83,7 +83,7 @@ def _longest(
 
 
 def _repeat(port: int, commands: Sequence[bytes], seconds: float) -> None:
-    """Send them together, read their answers, and again for some seconds."""
+    """Send the commands as a pipeline, repeatedly, for `seconds`."""
     ends = time.monotonic() + seconds
     with Client(port, 60) as client:
         while time.monotonic() < ends:
@@ -101,7 +101,7 @@ def _large_values(port: int, seconds: float) -> None:
 
 
 def _restart(runner: Runner, one: Server) -> None:
-    """kill -9 behind the longest log that a node keeps, start, until it answers a read."""
+    """Time a restart after kill -9 with the longest possible log, until a read succeeds."""
     if not isinstance(one, Ours):
         return
     count = min(LOG_COMMANDS, 3 * runner.level.many_keys)

@@ -1,7 +1,7 @@
-"""The servers that are measured: how each is started, found, looked into and stopped.
+"""Start, inspect and stop the servers under test.
 
-Every server gets a folder of its own and ports that were free; only processes that were started
-here are ever ended, by their pid. Ours and redis-server live here, the rest in `foreign`.
+Each server gets its own folder and free ports. Only processes started here are ever killed, by pid.
+This module has our nodes and redis-server; `foreign` has the rest.
 """
 
 from __future__ import annotations
@@ -33,17 +33,17 @@ OUTPUT_TAIL: Final = 300
 
 
 class Ended(Exception):
-    """A program ended by itself; the message is the end of what it said."""
+    """A program exited unexpectedly. The message is the end of its output."""
 
 
 class NotHere(Exception):
-    """A program is not on this machine; the message names the package that has it."""
+    """A program is not installed. The message names the package that provides it."""
 
 
 def free_ports(count: int) -> int:
-    """The first of `count` neighbouring ports that are free now, below those the kernel hands out.
+    """Find `count` consecutive free ports below the ephemeral range, and return the first.
 
-    Raises RuntimeError when none are found.
+    Raises RuntimeError if there are none.
     """
     for _ in range(1000):
         port = random.randrange(10_000, 32_000 - count)
@@ -60,9 +60,9 @@ def free_ports(count: int) -> int:
 def until(
     condition: Callable[[], object], what: Callable[[], str], seconds: float = START_SECONDS
 ) -> float:
-    """Await a true result; errors of a server that is not there yet count as no.
+    """Wait until `condition` is true, ignoring errors from a server that is still starting.
 
-    Returns the seconds it took. Raises RuntimeError with `what` when the time is over.
+    Returns the seconds it took. Raises RuntimeError with `what` on a timeout.
     """
     began = time.monotonic()
     while True:
@@ -76,9 +76,9 @@ def until(
 
 @contextlib.contextmanager
 def uninterrupted() -> Iterator[None]:
-    """Ctrl-C and SIGTERM wait until the end: what is started here must not be lost sight of."""
+    """Defer Ctrl-C and SIGTERM until the block exits, so that no process is left behind."""
     if threading.current_thread() is not threading.main_thread():
-        yield  # which signals never interrupt
+        yield  # signals only interrupt the main thread
         return
     came: list[int] = []
     held = {
@@ -109,7 +109,7 @@ class Program:
                 stdout=out,
                 stderr=out,
                 env={**os.environ, **(env or {})},
-                start_new_session=True,  # Ctrl-C is for us; we end it in order
+                start_new_session=True,  # we handle Ctrl-C, and stop it cleanly
             )
 
     @property
@@ -123,14 +123,14 @@ class Program:
         return " ".join(text.split())[-OUTPUT_TAIL:]
 
     def kill(self) -> None:
-        """kill -9 it and its children, and await their end."""
+        """Kill it and its children with SIGKILL, and wait for it to exit."""
         for pid in (self.pid, *children_of(self.pid)):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
         self.process.wait()
 
     def stop(self) -> None:
-        """End it in order; by force when it does not end in STOP_SECONDS."""
+        """Stop it cleanly, or kill it after STOP_SECONDS."""
         if self.process.poll() is not None:
             return
         self.process.terminate()
@@ -145,17 +145,17 @@ class Server:
 
     protocol = "resp"  # or "etcd", or "driver": it makes its own load
     plain_redis = True  # whether redis-benchmark can speak to it
-    works: tuple[str, ...] = ()  # what it can do; empty: everything
+    works: tuple[str, ...] = ()  # supported commands; empty for all
     nodes = 1
 
     def __init__(self, name: str, title: str) -> None:
         self.name = name
         self.title = title
         self.programs: list[Program] = []
-        self.env: dict[str, str] = {}  # for its programs, beside what this one has
+        self.env: dict[str, str] = {}  # extra environment variables
 
     def start(self, folder: Path) -> None:
-        """Start it in a folder of its own and await that it serves."""
+        """Start it in `folder`, and wait until it serves."""
         raise NotImplementedError
 
     def launch(self, line: Sequence[str], folder: Path) -> None:
@@ -164,15 +164,15 @@ class Server:
             self.programs.append(Program(line, folder, self.env))
 
     def port(self, via: str = "leader") -> int:
-        """Where the load goes."""
+        """The port to send the load to."""
         raise NotImplementedError
 
     def ports(self) -> list[int]:
-        """Of all its nodes."""
+        """The ports of all its nodes."""
         return [self.port()]
 
     def processes(self) -> dict[str, int]:
-        """Pids of all its processes, by a label for people."""
+        """The pids of all its processes, by label."""
         return {f"node {n}": p.pid for n, p in enumerate(self.programs, 1)}
 
     def counters(self) -> dict[str, float]:
@@ -180,10 +180,7 @@ class Server:
         return {}
 
     def until(self, condition: Callable[[], object]) -> float:
-        """Await a true result, as `until`; a program that ended will never give it.
-
-        Raises RuntimeError.
-        """
+        """Like `until`, but raise RuntimeError at once if one of its programs exits."""
 
         def met() -> object:
             for program in self.programs:
@@ -205,7 +202,7 @@ class Server:
         return " | ".join(program.tail() for program in self.programs)
 
     def stop(self) -> None:
-        """End all its processes."""
+        """Stop all its processes."""
         for program in self.programs:
             with contextlib.suppress(ProcessLookupError):
                 program.process.terminate()
@@ -242,7 +239,7 @@ class Redis(Server):
 
 
 class Ours(Server):
-    """Nodes of this package; `program` is run instead of `pyraft-fast` for handlers of its own."""
+    """Nodes of this package. `program` replaces `pyraft-fast`, for custom handlers."""
 
     def __init__(
         self, name: str, title: str, nodes: int, flags: Sequence[str] = (), program: str = ""
@@ -318,7 +315,7 @@ class Ours(Server):
         return found
 
     def counters(self) -> dict[str, float]:
-        """See `Server`. Nodes tell their disk's counters now and then, so these are as of then."""
+        """See `Server`. Nodes update their disk counters periodically, so these lag a little."""
         fsyncs = 0.0
         batches = 0.0
         for port in self._ports:
@@ -333,7 +330,7 @@ class Ours(Server):
         self.programs[index].kill()
 
     def start_again(self, index: int = 0) -> float:
-        """Start a node that was ended; returns the seconds until it answers a read."""
+        """Restart a stopped node, and return the seconds until it answers a read."""
         began = time.monotonic()
         with uninterrupted():
             self.programs[index] = Program(self._line(index), self._node_folder(index), self.env)
@@ -343,6 +340,6 @@ class Ours(Server):
 
 
 def ask(port: int, *words: str) -> str:
-    """One command over a connection of its own."""
+    """Run one command on a new connection."""
     with Client(port) as client:
         return client.ask(*words)

@@ -1,4 +1,4 @@
-"""How long a server stands still: the longest of many answers."""
+"""Measure a server's longest stall."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ PROBE_SECONDS: Final = 0.001  # between two PINGs
 
 
 class Probe(threading.Thread):
-    """PINGs one after the other; the longest answer is the longest the server stood still."""
+    """Sends one PING after another, and records the highest latency."""
 
     def __init__(self, port: int) -> None:
         super().__init__(daemon=True)
@@ -32,7 +32,7 @@ class Probe(threading.Thread):
             self.failure = error
 
     def end(self) -> float:
-        """Stop; returns the longest answer in milliseconds. Raises what ended it early."""
+        """Stop, and return the highest latency in milliseconds. Re-raises any failure."""
         self._ended.set()
         self.join()
         self._client.close()

@@ -1,4 +1,4 @@
-"""Where replies end: enough of RESP2 and HTTP to count answers and see errors, no more."""
+"""Just enough RESP2 and HTTP parsing to count replies and notice errors."""
 
 from __future__ import annotations
 
@@ -55,13 +55,13 @@ def end_of_response(data: bytes, start: int) -> int:
 
 
 class Replies(Protocol):
-    """What comes back over one connection."""
+    """Counts the replies on one connection."""
 
     errors: int
     first_error: bytes
 
     def feed(self, data: bytes) -> int:
-        """Take what was received; returns how many answers are complete now."""
+        """Add received bytes, and return how many replies they complete."""
 
 
 class RespReplies:
@@ -124,7 +124,7 @@ def encode(*words: str | bytes) -> bytes:
 
 
 class Client:
-    """One blocking RESP connection, for what is not measured."""
+    """A blocking RESP connection, for setup and inspection."""
 
     def __init__(self, port: int, seconds: float = 10.0) -> None:
         self._socket = socket.create_connection(("127.0.0.1", port), seconds)
@@ -146,9 +146,9 @@ class Client:
         return reply
 
     def ask_all(self, name: str, commands: Sequence[bytes]) -> None:
-        """Send encoded commands together and take their answers.
+        """Send encoded commands as a pipeline, and read their replies.
 
-        Raises RuntimeError with `name` and the text of an error reply.
+        An error reply raises RuntimeError, prefixed with `name`.
         """
         self.send(b"".join(commands))
         for _ in commands:
@@ -179,11 +179,11 @@ class Client:
         return self._socket.fileno()
 
     def skip(self) -> None:
-        """Take what is there, whatever it is."""
+        """Read and discard the available bytes."""
         self._socket.recv(1 << 18)
 
     def close(self) -> None:
-        """End the connection."""
+        """Close the connection."""
         self._socket.close()
 
     def __enter__(self) -> Client:

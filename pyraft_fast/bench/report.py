@@ -31,7 +31,7 @@ def number(value: float | None, width: int = 0, digits: int = 2) -> str:
 
 
 def describe(point: Point) -> str:
-    """What a point was, in a few words."""
+    """Describe a point in a few words."""
     words = [point.work, f"P={point.pipeline}", f"{point.clients} clients", f"{point.size} B"]
     if point.filled:
         words.append(f"{point.filled:,} keys")
@@ -43,7 +43,7 @@ def describe(point: Point) -> str:
 
 
 def machine() -> dict[str, Any]:
-    """What the figures belong to. Which build of Python it is makes a tenth of difference."""
+    """Describe the machine. The Python build alone can change results by a tenth."""
     build = f"{platform.python_compiler()}, {os.path.realpath(sys.executable)}"
     return {
         "version": VERSION,
@@ -103,7 +103,7 @@ def _row(title: str, figure: Figure, base: float | None) -> str:
 
 
 def processes(results: Results, titles: dict[str, str]) -> list[str]:
-    """CPU µs an operation by process, where a server has several."""
+    """CPU µs per operation by process, for servers with several processes."""
     lines: list[str] = []
     for figure in results.medians("table"):
         if len(figure.cpu_us) > 1:
@@ -115,7 +115,7 @@ def processes(results: Results, titles: dict[str, str]) -> list[str]:
 
 
 def facts(results: Results, titles: dict[str, str]) -> list[str]:
-    """What is not a rate."""
+    """The lines for measurements other than rates."""
     seen = dict.fromkeys((fact.name, fact.server, fact.unit, fact.how) for fact in results.facts)
     lines = []
     for name, server, unit, how in seen:
@@ -127,7 +127,7 @@ def facts(results: Results, titles: dict[str, str]) -> list[str]:
 
 
 def targets(results: Results) -> list[str]:
-    """The ratios wanted and reached, of those that this run can tell."""
+    """The targets that this run has figures for, and whether they were met."""
     lines = []
     for target in TARGETS:
         reached = target.reach(results)
@@ -187,7 +187,7 @@ def notes(results: Results, extra: Sequence[str]) -> list[str]:
 def as_json(
     results: Results, argv: Sequence[str], starts: dict[str, list[str]], extra: Sequence[str]
 ) -> str:
-    """Everything, for programs."""
+    """The whole report as JSON."""
     reached = [
         {"name": t.name, "unit": t.unit, "target": t.target, "stretch": t.stretch,
          "reached": t.reach(results)}
@@ -205,5 +205,5 @@ def as_json(
 
 
 def command_line(argv: Sequence[str]) -> str:
-    """The command that makes such a report again."""
+    """The command that reproduces this report."""
     return shlex.join(["pyraft-fast", "bench", *argv])

@@ -1,7 +1,7 @@
-"""`pyraft-fast bench`: reads flags, runs suites and scenes, shows how far it is, prints the report.
+"""The command line of `pyraft-fast bench`: flags, progress display and the report.
 
-Servers are started on free loopback ports in a temporary folder; only they are ended, also after
-Ctrl-C, and the folder is removed. What was measured until then is printed all the same.
+Servers run on free loopback ports in a temporary folder. They are stopped and the folder is removed
+even after Ctrl-C, and the results so far are still printed.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ from pyraft_fast.bench.scenes import SCENES, STARTS
 from pyraft_fast.bench.suites import FOREIGN, LEVELS, SUITES, Level, Suite, server, suite
 
 BAR = 24
-OPEN_FILES = 12_000  # for 10,000 clients that wait; shells allow 1024
-ENDING = (signal.SIGTERM, signal.SIGHUP)  # as Ctrl-C
+OPEN_FILES = 12_000  # for 10,000 blocked clients; shells default to 1024
+ENDING = (signal.SIGTERM, signal.SIGHUP)  # treated like Ctrl-C
 EPILOG = """\
 suites: {suites}
 scenes: {scenes}
@@ -41,7 +41,7 @@ figure says what it cost, and what made it.
 
 
 class Progress:
-    """One line that is written over; a line a suite where nobody looks at a terminal."""
+    """A progress bar on a terminal, or otherwise one line per suite."""
 
     def __init__(self, out: TextIO) -> None:
         self.total = 1
@@ -51,13 +51,13 @@ class Progress:
         self._began = time.monotonic()
 
     def part(self, text: str) -> None:
-        """A suite or scene begins."""
+        """Announce a suite or scene."""
         if not self._live:
             self._out.write(f"{text}\n")
             self._out.flush()
 
     def say(self, text: str) -> None:
-        """What is done now; a round of a point or scene is a step."""
+        """Show the current activity. Each round of a point or scene counts as a step."""
         if ", round " in text:
             self.done += 1
         if not self._live:
@@ -70,14 +70,14 @@ class Progress:
         self._out.flush()
 
     def end(self) -> None:
-        """Nothing stays of it."""
+        """Erase the progress bar."""
         if self._live:
             self._out.write("\r\033[K")
             self._out.flush()
 
 
 def _file(text: str) -> Path:
-    """A file that can be written, said before half an hour is spent on what it is to hold."""
+    """Check that an output file is writable before half an hour is spent measuring."""
     path = Path(text)
     if not os.access(path if path.exists() else path.parent, os.W_OK) or path.is_dir():
         raise argparse.ArgumentTypeError(f"{text} cannot be written")
@@ -85,7 +85,7 @@ def _file(text: str) -> Path:
 
 
 def _folder(text: str) -> Path:
-    """A folder that is there, or is made."""
+    """Create the folder if necessary, and check that it is writable."""
     path = Path(text)
     try:
         path.mkdir(parents=True, exist_ok=True)
@@ -98,7 +98,7 @@ def _folder(text: str) -> Path:
 
 
 def run(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
-    """Carry the command out; returns the exit status: 0, or 130 after Ctrl-C."""
+    """Run the command, and return its exit status: 0, or 130 after Ctrl-C."""
     args = _parser().parse_args(argv)
     level = _level(args)
     names = args.only or level.only or (*SUITES, *SCENES)
@@ -164,7 +164,7 @@ def _report(
 
 
 def _allow_clients() -> None:
-    """Programs started from here may have a socket for every client."""
+    """Raise the limit on open files, so that servers can have a socket per client."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     allowed = OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, OPEN_FILES)
     if soft != resource.RLIM_INFINITY and soft < allowed:
@@ -172,7 +172,7 @@ def _allow_clients() -> None:
 
 
 def chosen_servers(names: Sequence[str], peers: Sequence[str] | None) -> list[str]:
-    """Those of a suite that are wanted: ours always, others unless `--peers` leaves them out."""
+    """Filter a suite's servers by `--peers`. Ours are always included."""
     if peers is None:
         return list(names)
     wanted = {*peers, *(("pyraft-1", "pyraft-3") if "pyraft" in peers else ())}

@@ -1,8 +1,7 @@
-"""Runs suites: starts the servers of one, measures each point on each in turn, ends them.
+"""Run suites: start the servers, measure each point on each of them, and stop them.
 
-A point is measured on all servers, one right after the other, and all that again in the next
-round, so that a machine whose speed drifts harms all alike. How many requests a run has is
-found out by a short run before, which warms the server up too.
+Each round measures a point on all servers back to back, so that drift in the machine's speed
+affects them equally. A short trial run picks the number of requests and warms the server up.
 """
 
 from __future__ import annotations
@@ -24,12 +23,12 @@ from pyraft_fast.bench.suites import Level, Suite, server
 from pyraft_fast.bench.works import WORKS
 
 GROWTH = 3
-KEY_BYTES = 1500  # of memory that one key may take on one node, to refuse what cannot fit
+KEY_BYTES = 1500  # free memory required per key and node
 Say = Callable[[str], None]
 
 
 class Runner:
-    """One benchmark: where figures go, what is told, how long a run takes."""
+    """One benchmark session, with its level, results and progress display."""
 
     def __init__(self, level: Level, results: Results, folder: Path, say: Say) -> None:
         self.level = level
@@ -46,13 +45,13 @@ class Runner:
         self._requests: dict[tuple[str, Point], tuple[int, float]] = {}
 
     def note(self, text: str) -> None:
-        """Something people should know, once."""
+        """Add a note to the report, unless it is already there."""
         if text not in self.notes:
             self.notes.append(text)
 
     @contextlib.contextmanager
     def started(self, names: Sequence[str]) -> Iterator[list[Server]]:
-        """Servers under these names, started; those that are not here are noted and left out."""
+        """Start the named servers. Any that are missing or fail to start are noted and skipped."""
         running: list[Server] = []
         try:
             for name in names:
@@ -83,7 +82,7 @@ class Runner:
         """Measure a suite on servers by name."""
         rounds = range(self.level.rounds)
         order = [(point, number) for number in rounds for point in suite.points]
-        if any(point.filled for point in suite.points):  # nothing is ever taken away again
+        if any(point.filled for point in suite.points):  # keys are never removed
             order = [(point, number) for point in suite.points for number in rounds]
         with self.started(names) as servers:
             for point, number in order:
@@ -112,7 +111,7 @@ class Runner:
             return Figure(one.name, point, number, error=text or type(error).__name__)
 
     def _fill(self, one: Server, point: Point) -> None:
-        """Give the server the keys that the point finds there."""
+        """Store the keys that the point expects."""
         if one.protocol != "resp":
             return
         wanted = max(point.filled, point.keys if WORKS[point.work].filled else 0)
@@ -178,9 +177,9 @@ class Runner:
         return Figure(one.name, point, generator=generator, command=shlex.join(line), **said)
 
     def _requests_for(self, one: Server, point: Point) -> tuple[int, float]:
-        """(requests of a run that takes about the level's seconds, the rate that was found).
+        """The number of requests for a run of the level's length, and the rate it is based on.
 
-        Found once for a server and point, by runs that grow until one tells enough.
+        This is calibrated once per server and point, with runs of increasing size.
         """
         key = (one.name, dataclasses.replace(point, share=0.0))
         if key not in self._requests:
@@ -200,7 +199,7 @@ class Runner:
 
 
 def _describe(suite: Suite, point: Point, one: Server, number: int, rounds: int) -> str:
-    """What is being measured, for people who wait."""
+    """Describe the current measurement for the progress display."""
     what = f"{point.work} P={point.pipeline} c={point.clients} d={point.size}"
     if point.share:
         what += f" at {point.share:.0%}"

@@ -1,4 +1,4 @@
-"""What is not a rate: memory, the pause of a snapshot, a restart, a start. Each is a `Fact`."""
+"""Measurements other than rates: memory, snapshot pauses, restart and startup times."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ VALUE_BYTES: Final = 64
 SETTLE_SECONDS: Final = 0.5
 STARTS: Final = 5
 SNAPSHOT_SECONDS: Final = 120.0
-SHARE: Final = 0.5  # of the highest rate, the load a snapshot is taken under
+SHARE: Final = 0.5  # the load during a snapshot, as a fraction of the maximum rate
 
 
 class Load(threading.Thread):
-    """SETs in an open loop beside something else, until that is over."""
+    """An open loop of SETs that runs in the background."""
 
     def __init__(self, line: Sequence[str], runner: Runner) -> None:
         super().__init__(daemon=True)
@@ -45,7 +45,7 @@ class Load(threading.Thread):
 
 
 def many_keys(runner: Runner, names: Sequence[str]) -> None:
-    """Memory of many keys; of a single node also the pause of a snapshot and a restart."""
+    """Measure memory, restart time and the snapshot pause with many keys."""
     keys = runner.level.many_keys
     need = keys * (VALUE_BYTES + KEY_BYTES) * 4
     if need > available_bytes():
@@ -73,7 +73,7 @@ def _try(
 
 
 def _memory(runner: Runner, one: Server, keys: int) -> None:
-    """Memory of all processes with so many keys, and what each key added."""
+    """Measure the total memory with `keys` keys, and the memory per key."""
     before = memory_bytes(one.processes().values())
     load.fill(one.port(), keys, VALUE_BYTES)
     time.sleep(SETTLE_SECONDS)
@@ -86,7 +86,7 @@ def _memory(runner: Runner, one: Server, keys: int) -> None:
 
 
 def _restart(runner: Runner, one: Server, keys: int) -> None:
-    """Ours: kill -9 after a snapshot and so many more entries, start, until it answers a read."""
+    """Time our restart after kill -9, from a snapshot plus some log, until a read succeeds."""
     if not isinstance(one, Ours):
         return
     entries = runner.level.tail_entries
@@ -103,7 +103,7 @@ def _restart(runner: Runner, one: Server, keys: int) -> None:
 
 
 def _snapshot(port: int) -> None:
-    """Ask for a snapshot and await it."""
+    """Request a snapshot and wait for it."""
     before = int(ask(port, "INFO").partition("\nsnapshot_index:")[2].split()[0])
 
     def written() -> bool:
@@ -147,7 +147,7 @@ def _pause(runner: Runner, one: Server, keys: int) -> None:
 
 
 def waiting(runner: Runner, names: Sequence[str]) -> None:
-    """What clients that wait at a follower get, and what they cost."""
+    """Measure the latency and CPU cost of clients that block on a follower."""
     if "ours-3" in names:
         with runner.started(["ours-3"]) as servers:
             for one in servers:
@@ -182,9 +182,9 @@ def start(runner: Runner, names: Sequence[str]) -> None:
 
 
 def _as_installed(runner: Runner) -> dict[str, str]:
-    """An environment in which modules find their bytecode at the second start, as after pip.
+    """An environment that caches bytecode, as an installed package would have it.
 
-    A source tree may lie where nobody may write, or in an environment that says not to.
+    A source tree may be read-only, or bytecode may be switched off.
     """
     return {
         "PYTHONDONTWRITEBYTECODE": "",
@@ -208,7 +208,7 @@ def _start_seconds(runner: Runner, folder: str, env: dict[str, str]) -> float:
 
 
 class Listening(Ours):
-    """A node that is taken for started as soon as it answers a PING."""
+    """A node that counts as started as soon as it answers a PING."""
 
     def _ready(self, port: int) -> bool:
         return ask(port, "PING") == "PONG"

@@ -1,4 +1,4 @@
-"""Who listens while messages are published, at as little cost as possible."""
+"""Cheap subscribers for the PUBLISH benchmark."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from typing import Final
 from pyraft_fast.bench.replies import Client
 from pyraft_fast.bench.works import CHANNEL
 
-PAUSE_SECONDS: Final = 0.005  # between two looks at what has come
+PAUSE_SECONDS: Final = 0.005  # between polls
 
 
 class Subscribers(threading.Thread):
-    """So many on each port, which take what they hear in large pieces and do nothing with it."""
+    """`count` subscribers on each port, which read in bulk and discard everything."""
 
     def __init__(self, ports: Sequence[int], count: int) -> None:
         super().__init__(daemon=True)
@@ -24,7 +24,7 @@ class Subscribers(threading.Thread):
         self._ended = threading.Event()
 
     def run(self) -> None:
-        """Hear until told to end."""
+        """Read until stopped."""
         waiting = select.poll()
         clients = {client.fileno(): client for client in self._clients}
         for number in clients:

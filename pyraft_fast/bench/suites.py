@@ -1,4 +1,4 @@
-"""Which points are measured on which servers, and how much of it at each level of patience."""
+"""Which points are measured on which servers, at each level of thoroughness."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pyraft_fast.bench.works import COMMANDS
 
 ALWAYS: Final = ("--appendonly", "yes", "--appendfsync", "always")
 CAS_NODE: Final = "pyraft_fast.bench.cas_node"
-VALUE_BYTES_MAX: Final = 64 << 20  # of all keys together, where values are large
+VALUE_BYTES_MAX: Final = 64 << 20  # caps the total size of large values
 PEER_KEYS: Final = 1000  # few, since some peers take a minute for more
 FOREIGN: Final = ("redis", "redis-always", "etcd", "pyraft-1", "pyraft-3", "pysyncobj")
 
@@ -25,8 +25,8 @@ class Level:
 
     seconds: float  # one run of one point on one server
     rounds: int
-    keys: int  # that GET and SET draw from
-    many_keys: int  # of the memory, pause and restart measurements
+    keys: int  # the key space of GET and SET
+    many_keys: int  # for the memory, pause and restart measurements
     tail_entries: int  # written after the snapshot that a restart begins with
     pipelines: tuple[int, ...] = (1, 16)
     shares: tuple[float, ...] = (0.1, 0.25, 0.5, 0.75, 0.9)
@@ -36,7 +36,7 @@ class Level:
     fills: tuple[int, ...] = (10_000, 100_000, 1_000_000)
     nodes: tuple[int, ...] = (1, 3, 5, 7)
     table_nodes: tuple[int, ...] = (1, 3, 5)
-    only: tuple[str, ...] = ()  # suites and scenes unless others are named; empty: all
+    only: tuple[str, ...] = ()  # the default suites and scenes; empty for all
 
 
 LEVELS: Final = {
@@ -56,7 +56,7 @@ LEVELS: Final = {
 
 @dataclasses.dataclass(frozen=True)
 class Suite:
-    """Points that are measured on servers in turn; `axis` is what varies, for its drawing."""
+    """Points to measure on several servers. `axis` is the variable on the chart's x axis."""
 
     name: str
     title: str
@@ -72,7 +72,7 @@ SUITES: Final = (
 
 
 def suite(name: str, level: Level) -> Suite:
-    """One suite at a level. Raises KeyError for a name that is none of SUITES."""
+    """Build a suite for a level. Raises KeyError if the name is not in SUITES."""
     if name in _CURVES:
         return _CURVES[name](level)
     return _tables(level)[name]

@@ -1,10 +1,10 @@
-"""One pysyncobj node; the leader among them makes the load that an order file asks for.
+"""One pysyncobj node. The leader generates the load that an order file asks for.
 
     python syncobj_driver.py FOLDER SELF OTHER ...
 
-Stands alone, since it runs in whatever interpreter has pysyncobj. `leads` in the folder says
-whether this node leads; `order` (JSON: requests, in_flight, size, keys) starts a load, whose
-result is put into `result`.
+This script is self-contained, because it runs in whichever interpreter has pysyncobj. It uses three
+files in FOLDER: `leads` says whether this node is the leader, `order` (JSON: requests, in_flight,
+size, keys) starts a load, and `result` receives the figures.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def put(path: Path, text: str) -> None:
 
 
 class Load:
-    """A closed loop: so many sets are under way at any time."""
+    """A closed loop with a fixed number of sets in flight."""
 
     def __init__(self, data: Any, order: dict[str, int]) -> None:
         self._data = data
@@ -44,7 +44,7 @@ class Load:
         self.latencies: list[float] = []
 
     def run(self) -> dict[str, Any]:
-        """Carry it out; the result as plain data."""
+        """Run the load, and return the result as plain data."""
         began = time.perf_counter()
         for _ in range(min(self._order["in_flight"], self._order["requests"])):
             self._send()

@@ -1,6 +1,6 @@
-"""The ratios this project wants, and how each is computed from what one run measured.
+"""The project's performance targets, and how each is computed from a run's results.
 
-A ratio is always of two servers that were measured in turn in the same suite, medians of rounds.
+A ratio always compares the medians of two servers that were measured in the same suite.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ Reach = Callable[[Results], "float | None"]
 
 @dataclasses.dataclass(frozen=True)
 class Target:
-    """One line of the table: `target` has to be reached, `stretch` would be fine."""
+    """One row of the table, with a required `target` and a `stretch` goal."""
 
     name: str
     suites: tuple[str, ...]  # what has to be run for it
@@ -36,7 +36,7 @@ class Target:
 
 
 def ratio(over: float | None, under: float | None) -> float | None:
-    """A quotient; None when one of both is not known."""
+    """The quotient, or None if either value is unknown."""
     return over / under if over is not None and under else None
 
 
@@ -73,7 +73,7 @@ def _cpu(depth: int, server: str = "ours-3") -> Reach:
 
 
 def _cpu_ratio(depth: int) -> Reach:
-    """The same of both, since microseconds belong to a machine and an hour."""
+    """Our CPU per SET relative to Redis', since absolute times vary with the machine."""
     ours, theirs = _cpu(depth), _cpu(depth, "redis-always")
     return lambda results: ratio(ours(results), theirs(results))
 
@@ -113,7 +113,7 @@ def _each(
     name: str, suite: str, reach: Callable[[int], Reach], *rows: tuple[int, float, float],
     unit: str = "x", most: bool = False,
 ) -> list[Target]:  # fmt: skip
-    """A target a depth of the pipeline: (depth, target, stretch)."""
+    """One target for each row of (pipeline depth, target, stretch)."""
     return [
         Target(f"{name}, P={depth}", (suite,), target, stretch, reach(depth), unit, most)
         for depth, target, stretch in rows
@@ -150,7 +150,7 @@ TARGETS: Final[tuple[Target, ...]] = (
            (1, 0.8, 0.95), (16, 0.8, 0.95)),
     *_each("3 nodes: CPU of all processes a SET", "table", _cpu, (1, 40, 25), (16, 6, 4),
            unit="µs", most=True),
-    # What the line above is of redis' 14 and 2.9 µs where the targets were set.
+    # The same targets relative to Redis, which took 14 and 2.9 µs when they were set.
     *_each("3 nodes: that CPU / redis appendfsync always'", "table", _cpu_ratio,
            (1, 40 / 14, 25 / 14), (16, 6 / 2.9, 4 / 2.9), most=True),
     Target("3 nodes: p99 / p50 of SET at half of the highest rate", ("latency",), 4, 2.5, _tail,

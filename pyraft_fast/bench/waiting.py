@@ -1,4 +1,4 @@
-"""Clients that wait: how soon they have what they wait for, and what they cost meanwhile."""
+"""Blocked clients: how quickly they are woken, and what they cost while they wait."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from pyraft_fast.bench.runner import Runner
 
 TIMES_MIN: Final = 20
 TIMES_A_SECOND: Final = 100
-CLIENTS_MAX: Final = 9_900  # some less than a server lets in
+CLIENTS_MAX: Final = 9_900  # a little below the server's limit
 
 
 def hand_over(runner: Runner, one: Server, _: int) -> None:
-    """From LPUSH at one node until a client in BRPOP at another has the element; SET beside it."""
+    """Time from LPUSH on one node until BRPOP returns on another, with SET for comparison."""
     times = max(TIMES_MIN, round(runner.level.seconds * TIMES_A_SECOND))
     runner.say(f"waiting: {one.title} hands {times} elements over")
     sets, handed = [], []

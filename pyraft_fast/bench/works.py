@@ -17,17 +17,17 @@ SCRIPT = "redis.call('INCR', KEYS[1]) return redis.call('PEXPIRE', KEYS[1], ARGV
 
 @dataclasses.dataclass(frozen=True)
 class Work:
-    """One command: `test` is redis-benchmark's own name for it, where it has the same one."""
+    """One command. `test` is the name of the same test in redis-benchmark, if it has one."""
 
     name: str
     words: tuple[str, ...]
     test: str = ""
     writes: bool = True
-    fresh: str = ""  # the key that each run begins without
-    after: str = ""  # the work that must have run before it, so that it finds something
+    fresh: str = ""  # a key to delete before each run
+    after: str = ""  # the work that creates this one's data
     filled: bool = False  # whether every key has to exist
-    numbers: int = 0  # to draw from in the place of the point's keys
-    subscribers: int = 0  # that each node has meanwhile
+    numbers: int = 0  # overrides the size of the key space
+    subscribers: int = 0  # subscribers per node during the run
 
 
 _ALL = (
@@ -38,7 +38,7 @@ _ALL = (
     Work("RPUSH", ("RPUSH", "mylist", DATA), "rpush", fresh="mylist"),
     Work("LRANGE_100", ("LRANGE", "mylist", "0", "99"), writes=False, after="RPUSH"),
     Work("LPOP", ("LPOP", "mylist"), "lpop", after="RPUSH"),
-    # Of members that may be there or not, a faster server would meet more that are.
+    # Always new or always the same: otherwise a faster server would hit more existing members.
     Work("SADD", ("SADD", "myset", f"element:{RANDOM}"), "sadd", fresh="myset", numbers=10**9),
     Work("SADD_AGAIN", ("SADD", "myset", f"element:{RANDOM}"), "sadd", numbers=1),
     Work("SPOP", ("SPOP", "myset"), "spop", after="SADD"),
