@@ -161,7 +161,7 @@ def _grid(chart: Chart, x_axis: Axis, y_axis: Axis) -> list[str]:
     return parts
 
 
-def _look(color: str, dash: str) -> str:
+def _stroke(color: str, dash: str) -> str:
     return f'stroke="{color}"' + (f' stroke-dasharray="{dash}"' if dash else "")
 
 
@@ -170,7 +170,7 @@ def _line(
 ) -> list[str]:
     spots = [(x_axis.place(x), y_axis.place(y), x, y) for x, y in sorted(line)]
     path = "L".join(f"{x:.1f} {y:.1f}" for x, y, *_ in spots)
-    parts = [f'<path d="M{path}" fill="none" stroke-width="2" {_look(color, dash)}/>']
+    parts = [f'<path d="M{path}" fill="none" stroke-width="2" {_stroke(color, dash)}/>']
     parts += [
         f'<circle cx="{x:.1f}" cy="{y:.1f}" r="3" fill="{color}">'
         f"<title>{label_of(at)}: {value:,.3f}</title></circle>"
@@ -183,7 +183,7 @@ def _legend(place: int, name: str, color: str, dash: str) -> list[str]:
     x = LEFT + (place % LEGEND_COLUMNS) * (WIDTH - LEFT - RIGHT) / LEGEND_COLUMNS
     y = HEIGHT + (place // LEGEND_COLUMNS) * LEGEND_ROW + 4
     return [
-        f'<path d="M{x} {y}h22" stroke-width="3" {_look(color, dash)}/>',
+        f'<path d="M{x} {y}h22" stroke-width="3" {_stroke(color, dash)}/>',
         f'<text class="name" x="{x + 30}" y="{y + 4}">{html.escape(name)}</text>',
     ]
 

@@ -17,7 +17,7 @@ from typing import Any
 
 from pyraft_fast.bench.generator import etcd_request
 from pyraft_fast.bench.model import Point
-from pyraft_fast.bench.peers import LOOPBACK, NotHere, Server, ask, free_ports, until
+from pyraft_fast.bench.peers import LOOPBACK, NotInstalled, Server, ask, free_ports, until
 from pyraft_fast.bench.replies import end_of_response
 
 DRIVE_SECONDS = 300.0
@@ -30,9 +30,11 @@ def need_module(python: str, module: str) -> None:
     try:
         done = subprocess.run(line, capture_output=True, cwd="/").returncode
     except OSError as error:
-        raise NotHere(f"{python} cannot be started: {error}") from None
+        raise NotInstalled(f"{python} cannot be started: {error}") from None
     if done:
-        raise NotHere(f"{module} is not here: pip install --no-deps {module} (or --peer-python)")
+        raise NotInstalled(
+            f"{module} is not here: pip install --no-deps {module} (or --peer-python)"
+        )
 
 
 def exchange(port: int, request: bytes) -> bytes:
@@ -60,10 +62,10 @@ class Etcd(Server):
         self._ports: list[int] = []
 
     def start(self, folder: Path) -> None:
-        """See `Server`. Raises NotHere without etcd."""
+        """See `Server`. Raises NotInstalled without etcd."""
         program = shutil.which("etcd")
         if program is None:
-            raise NotHere("etcd is not here: apt-get install etcd-server")
+            raise NotInstalled("etcd is not here: apt-get install etcd-server")
         first = free_ports(2 * self.nodes)
         self._ports = [first + 2 * n for n in range(self.nodes)]
         cluster = ",".join(f"n{p}=http://{LOOPBACK}:{p + 1}" for p in self._ports)
@@ -106,7 +108,7 @@ class Pyraft(Server):
         self._ports: list[int] = []
 
     def start(self, folder: Path) -> None:
-        """See `Server`. Raises NotHere when it cannot be imported."""
+        """See `Server`. Raises NotInstalled when it cannot be imported."""
         need_module(self._python, "pyraft")
         first = free_ports(2 * self.nodes)
         self._ports = [first + 2 * n for n in range(self.nodes)]
@@ -153,7 +155,7 @@ class Pysyncobj(Server):
         self._folder = Path()
 
     def start(self, folder: Path) -> None:
-        """See `Server`. Raises NotHere when it cannot be imported."""
+        """See `Server`. Raises NotInstalled when it cannot be imported."""
         need_module(self._python, "pysyncobj")
         self._folder = folder
         first = free_ports(self.nodes)

@@ -36,7 +36,7 @@ class Ended(Exception):
     """A program exited unexpectedly. The message is the end of its output."""
 
 
-class NotHere(Exception):
+class NotInstalled(Exception):
     """A program is not installed. The message names the package that provides it."""
 
 
@@ -220,10 +220,10 @@ class Redis(Server):
         self._port = 0
 
     def start(self, folder: Path) -> None:
-        """See `Server`. Raises NotHere without redis-server."""
+        """See `Server`. Raises NotInstalled without redis-server."""
         program = shutil.which("redis-server")
         if program is None:
-            raise NotHere("redis-server is not here: apt-get install redis-server")
+            raise NotInstalled("redis-server is not here: apt-get install redis-server")
         self._port = free_ports(1)
         line = [program, "--port", str(self._port), "--bind", LOOPBACK, "--dir", str(folder)]
         self.launch([*line, "--save", "", *self._flags], folder)

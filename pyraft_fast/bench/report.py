@@ -111,7 +111,7 @@ def processes(results: Results, titles: dict[str, str]) -> list[str]:
             lines.append(
                 f"  {titles[figure.server]}, {describe(figure.point)}: {', '.join(shares)}"
             )
-    return ["", "CPU µs an operation, by process", *lines] if lines else []
+    return ["", "CPU µs per operation, by process", *lines] if lines else []
 
 
 def facts(results: Results, titles: dict[str, str]) -> list[str]:
@@ -163,9 +163,9 @@ def commands(results: Results, starts: dict[str, list[str]]) -> list[str]:
 def notes(results: Results, extra: Sequence[str]) -> list[str]:
     """What to keep in mind while reading."""
     lines = [
-        "ratio: of the rate, to the first of redis appendfsync always, redis, 1 node in the table",
-        "wakes/s: voluntary context switches; load: of one processor, used by the load generator",
-        "latencies are a closed loop's, in which a pause shows once a client; in suite latency it"
+        "ratio: rate relative to redis appendfsync always, or else redis, or else 1 node",
+        "wakes/s: voluntary context switches; load: the generator's share of one processor",
+        "latencies are closed-loop, so a pause counts once per client; in suite latency it"
         " counts for every request that was due",
         "by: what made the load: redis-benchmark, our own generator, or the server inside itself",
     ]

@@ -123,7 +123,7 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
                 SCENES[name](runner, chosen_servers(("redis", "ours-1", "ours-3"), args.peers))
     except KeyboardInterrupt:
         status = 130
-        runner.note("interrupted: what was measured until then")
+        runner.note("interrupted: the results are incomplete")
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
@@ -221,7 +221,7 @@ def _above_zero(kind: type) -> Any:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="pyraft-fast bench",
-        description="Measure this machine's nodes beside redis-server and what else is here.",
+        description="Compare pyraft-fast with redis-server and other installed servers.",
         epilog=EPILOG.format(suites=", ".join(SUITES), scenes=", ".join(SCENES)),
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
@@ -237,18 +237,18 @@ def _parser() -> argparse.ArgumentParser:
         "--peers",
         metavar="NAMES",
         type=_names((*FOREIGN, "pyraft")),
-        help=f"of {', '.join(FOREIGN)}",
+        help=f"servers to compare with: {', '.join(FOREIGN)}",
     )
     add("--peer-python", metavar="PYTHON", default=sys.executable,
         help="interpreter that has PyPI's pyraft and pysyncobj")  # fmt: skip
-    add("--seconds", type=_above_zero(float), help="of one run")
+    add("--seconds", type=_above_zero(float), help="length of one run")
     add("--rounds", type=_above_zero(int), help="runs of one point; their median counts")
-    add("--keys", type=_above_zero(int), help="keys that are drawn from")
+    add("--keys", type=_above_zero(int), help="size of the key space")
     add(
         "--many-keys",
         type=_above_zero(int),
         metavar="KEYS",
-        help="of scenes million, memory and pauses",
+        help="number of keys in the scenes million, memory and pauses",
     )
     add("--json", metavar="FILE", type=_file, help="write all figures")
     add("--html", metavar="FILE", type=_file, help="write the curves and tables as one page")

@@ -17,7 +17,7 @@ from pyraft_fast.bench import load
 from pyraft_fast.bench.foreign import Pysyncobj
 from pyraft_fast.bench.measure import SyncCounter, Usage, available_bytes, memory_bytes
 from pyraft_fast.bench.model import Fact, Figure, Point, Results
-from pyraft_fast.bench.peers import NotHere, Server, uninterrupted
+from pyraft_fast.bench.peers import NotInstalled, Server, uninterrupted
 from pyraft_fast.bench.subscribers import Subscribers
 from pyraft_fast.bench.suites import Level, Suite, server
 from pyraft_fast.bench.works import WORKS
@@ -62,7 +62,7 @@ class Runner:
                     self._count += 1
                     one.start(self.folder / f"{name}-{self._count}")
                     self.starts[one.title] = one.command_lines()
-                except NotHere as missing:
+                except NotInstalled as missing:
                     self.note(str(missing))
                     running.remove(one)
                 except (RuntimeError, OSError) as error:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-import threading
 import time
 from collections.abc import Callable, Sequence
 from typing import Final
@@ -28,11 +27,10 @@ SNAPSHOT_SECONDS: Final = 120.0
 SHARE: Final = 0.5  # the load during a snapshot, as a fraction of the maximum rate
 
 
-class Load(threading.Thread):
+class Load:
     """An open loop of SETs that runs in the background."""
 
     def __init__(self, line: Sequence[str], runner: Runner) -> None:
-        super().__init__(daemon=True)
         self._process = subprocess.Popen(
             line, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
         )

@@ -71,7 +71,7 @@ class Process:
     def _bell(self) -> None:
         clear(self._ends.to_consensus)
         if self._node is not None:
-            self._node.look()
+            self._node.on_bell()
 
     def _shut_down(self) -> None:
         self._spawn(self._end())

@@ -132,7 +132,7 @@ async def _find_members(driver: Driver, node: Announcer, strangers: set[str]) ->
     """
     own = node.identity.cluster
     for _, text in node.settings.others:
-        for answer in await _who_lives_at(text, node.door):
+        for answer in await _probe_all(text, node.door):
             member = driver.raft.membership.get(answer.nid)
             if (
                 member is not None
@@ -146,13 +146,13 @@ async def _find_members(driver: Driver, node: Announcer, strangers: set[str]) ->
                 node.log(
                     logging.WARNING,
                     f"{text} is listed, but is node {answer.nid} of another cluster, "
-                    f"{answer.cluster:016x}; this node has files and goes on in its own, "
-                    f"{own:016x}. To bring them together empty the folder of one and start it "
+                    f"{answer.cluster:016x}; this node has files and stays in its own, "
+                    f"{own:016x}. To combine them, empty the folder of one and start it "
                     "with -e",
                 )
 
 
-async def _who_lives_at(text: str, door: Door | None = None) -> list[Answer]:
+async def _probe_all(text: str, door: Door | None = None) -> list[Answer]:
     """Probe every address that `text` resolves to, and return the answers that arrive."""
     answers: list[Answer] = []
     try:

@@ -130,9 +130,9 @@ class Control:
             await ask_leader(member.leader_addr, op, args, FORWARD_SECONDS_MAX, member.door)
         except Unanswered as error:
             kind = TryAgain if op in (JOIN, OBSERVE) else Uncertain
-            raise kind(f"the leader may yet do it: {error}") from error
+            raise kind(f"the leader may still do it: {error}") from error
         except (Unreachable, ProtocolError) as error:
-            raise TryAgain(f"the leader cannot be asked: {error}") from error
+            raise TryAgain(f"the leader cannot be reached: {error}") from error
 
     async def _join(self, fields: Fields, observes: bool) -> dict[str, object]:
         nid, addr = check_nid(fields.text("nid", 512)), fields.text("addr", 512)
@@ -140,24 +140,24 @@ class Control:
         parse_address(addr)
         if self._member.is_agreed and not fields.flag("agrees"):
             raise MembershipError(
-                f"this cluster uses what the release of node {nid} does not know: install the "
+                f"this cluster uses features that the release of node {nid} lacks: install the "
                 f"release that the other nodes run, and start node {nid} again"
             )
         observes = observes or incarnation in self._observers
         known = self._member.membership.get(nid)
         if known is None:
-            await self._look_there(nid, addr, incarnation)
-            await self._carry_out("observe" if observes else "add", nid, addr, incarnation)
+            await self._check_reachable(nid, addr, incarnation)
+            await self._commit_change("observe" if observes else "add", nid, addr, incarnation)
         elif known.incarnation == incarnation:
             if known.addr != addr:
-                await self._look_there(nid, addr, incarnation)
-                await self._look_where_it_was(known, addr)
+                await self._check_reachable(nid, addr, incarnation)
+                await self._check_old_address(known, addr)
                 op = "observe" if observes else "address"
-                await self._carry_out(op, nid, addr, incarnation)
+                await self._commit_change(op, nid, addr, incarnation)
             elif observes and known.role != OBSERVER:
-                await self._carry_out("observe", nid, addr, incarnation)
+                await self._commit_change("observe", nid, addr, incarnation)
             else:
-                await self._settled(
+                await self._wait_for_commit(
                     lambda: _has(self._member.committed_membership, nid, incarnation)
                 )
         elif known.addr == addr or fields.flag("overwrite"):
@@ -166,7 +166,7 @@ class Control:
                 f"node {nid} comes back from {addr} without its files; it starts over as a learner",
             )
             op = "observe" if observes else "rejoin"
-            await self._carry_out(op, nid, addr, incarnation)
+            await self._commit_change(op, nid, addr, incarnation)
         else:
             raise MembershipError(
                 f"node id {nid} is taken by {known.addr}; "
@@ -174,10 +174,10 @@ class Control:
             )
         return {}
 
-    async def _look_there(self, nid: str, addr: str, incarnation: int) -> None:
+    async def _check_reachable(self, nid: str, addr: str, incarnation: int) -> None:
         """Raise TryAgain unless the node is reachable at the address it advertises."""
         door = self._member.door
-        advice = f"node {nid} must be given with -a the address at which others reach it"
+        advice = f"start node {nid} with -a set to the address at which others reach it"
         try:
             found = read_answer(await ask_any(addr, "PROBE", {}, PROBE_SECONDS_MAX, door))
         except (Unreachable, ProtocolError) as error:
@@ -186,7 +186,7 @@ class Control:
         if (found.nid, found.incarnation) != (nid, incarnation):
             raise TryAgain(f"at {addr} there is node {found.nid}; {advice}")
 
-    async def _look_where_it_was(self, known: Member, addr: str) -> None:
+    async def _check_old_address(self, known: Member, addr: str) -> None:
         """Raise RunsTwice if a node that has moved still answers at its old address."""
         door = self._member.door
         try:
@@ -204,7 +204,7 @@ class Control:
         if op in ("add", "observe"):
             await self._invite(nid, addr, op == "observe")
         else:
-            await self._carry_out(op, nid, addr, incarnation)
+            await self._commit_change(op, nid, addr, incarnation)
         return {}
 
     async def _invite(self, nid: str, addr: str, observes: bool) -> None:
@@ -233,7 +233,7 @@ class Control:
                 f"node {nid} does not answer at {addr}; start it first, with -e naming a member"
             ) from error
         try:
-            await self._settled(
+            await self._wait_for_commit(
                 lambda: _has(self._member.committed_membership, nid, answer.incarnation)
             )
         finally:
@@ -262,25 +262,25 @@ class Control:
         if len(self._member.membership.voters) > 1:
             await self._hand_over("", seconds)
 
-    async def _carry_out(self, op: str, nid: str, addr: str, incarnation: int) -> None:
+    async def _commit_change(self, op: str, nid: str, addr: str, incarnation: int) -> None:
         member = self._member
         index = member.propose_change(op, nid, addr, incarnation)
-        await self._settled(lambda: member.commit >= index)
+        await self._wait_for_commit(lambda: member.commit >= index)
 
-    async def _settled(self, is_so: Callable[[], bool]) -> None:
+    async def _wait_for_commit(self, condition: Callable[[], bool]) -> None:
         """Wait until a commit makes `condition` true. Raises Uncertain."""
         member = self._member
 
         async def settled() -> None:
-            while not is_so():
+            while not condition():
                 if not member.is_leader:
-                    raise Uncertain("the leadership moved; the change may still come to pass")
+                    raise Uncertain("the leadership moved; the change may still take effect")
                 await member.changed()
 
         try:
             await asyncio.wait_for(settled(), COMMIT_SECONDS_MAX)
         except asyncio.TimeoutError as error:
-            raise Uncertain("no majority answered; the change may still come to pass") from error
+            raise Uncertain("no majority answered; the change may still take effect") from error
 
 
 def _has(membership: Membership, nid: str, incarnation: int) -> bool:

@@ -114,7 +114,7 @@ class Door:
         """Reload the files if they have changed, and describe them for monitoring."""
         found = [] if self._secret is None else [self._secret.facts()]
         if self._contexts is not None:
-            found.append({**self._contexts.facts(), "expires": self._between().expires})
+            found.append({**self._contexts.facts(), "expires": self._tls_contexts().expires})
         return found
 
     def ways(self) -> list[Way]:
@@ -127,7 +127,7 @@ class Door:
 
     def lead_out(self, opening: Opening) -> Tunnel:
         """Wrap an outgoing connection in TLS."""
-        contexts, failed = self._between(), opening.connection_lost
+        contexts, failed = self._tls_contexts(), opening.connection_lost
         above: Opening | Tunnel = opening
         if contexts.is_server_only:  # see MutualTunnel
             above = Tunnel(opening, contexts.server, self._room, is_server=True, failed=failed)
@@ -143,7 +143,7 @@ class Door:
         if self._lobby is None:
             loop = asyncio.get_running_loop()
             self._lobby = Lobby(loop, HANDSHAKES_MAX, HANDSHAKE_SECONDS_MAX)
-        contexts = self._between()
+        contexts = self._tls_contexts()
         return MutualTunnel(
             caller,
             contexts.server,
@@ -154,7 +154,7 @@ class Door:
             is_plain_taken=True,
         )
 
-    def _between(self) -> NodeContexts:
+    def _tls_contexts(self) -> NodeContexts:
         if self._contexts is None:
             raise ProtocolError("this node has no certificate for others")
         return self._contexts.get()

@@ -48,7 +48,7 @@ from pyraft_fast.consensus.wal import Wal
 from pyraft_fast.consensus.witness import Witness
 from pyraft_fast.core.entry import Entry
 from pyraft_fast.core.membership import Membership
-from pyraft_fast.core.messages import Message, MessageKind, without_outdone
+from pyraft_fast.core.messages import Message, MessageKind, merge_acks
 from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.work import HardState, Role, SnapshotState, SoftState, Work
 from pyraft_fast.errors import ProtocolError, StorageError
@@ -112,7 +112,7 @@ class Driver:
         self._followed: tuple[Membership, Membership] | None = None
         self._soft: SoftState | None = None
         self._told: tuple[str, int, str, str, bool] | None = None
-        self._is_out_untold = False  # removed, but the last entries must be published first
+        self._is_removal_unreported = False  # removed, but the last entries must be published first
         self._resending = Resending(self.raft, self._links, serving, self._loop)
         self._is_refused = False  # our own core has refused one of our batches
         self._durable: list[Message] = []  # messages whose writes are now on disk
@@ -128,8 +128,8 @@ class Driver:
         self.disk.on_full = self.room.full
         self.disk.on_reported = self._send_durable
         self._timer = self._loop.call_at(self._ticks.sleep(1), self._tick)
-        self._follow()
-        self.room.look()
+        self._update_links()
+        self.room.check()
         self.wake()
 
     @property
@@ -180,13 +180,13 @@ class Driver:
         if self._ticks_to_slow <= 0:
             self._ticks_to_slow = SLOW_TICKS
             self.sender.tick()
-            self.witness.look()
+            self.witness.record_progress()
             self.readiness.expire(self._loop.time())
-            self.room.look()
+            self.room.check()
             self._release_old()
         self._notice.tick(count)
 
-    def _wake_up(self) -> None:
+    def _catch_up_ticks(self) -> None:
         """Deliver the ticks that the timer has slept through, before handling an event."""
         if self._ticks.is_asleep:
             count = self._due()
@@ -238,7 +238,7 @@ class Driver:
 
     def read(self, context: int, by_lease: bool) -> None:
         """Request a read index for the serving process."""
-        self._wake_up()
+        self._catch_up_ticks()
         self.raft.read(context, by_lease)
         if by_lease:
             self._notice.want()
@@ -255,13 +255,13 @@ class Driver:
             send_note(self._links, self.raft.membership, nid, self.readiness.own_note)
         self.sender.link_up(nid)
         self.receiver.link_up(nid)
-        self._tell(None)
+        self._report_role(None)
         if nid == self.raft.leader:
             self._serving.resend()
 
     def link_down(self, nid: str) -> None:
         """Tell the core and the serving process that the link to `nid` is down."""
-        self._tell(None)
+        self._report_role(None)
         self.raft.unreachable(nid)
         self.wake()
 
@@ -290,13 +290,13 @@ class Driver:
     def caller_up(self, caller: Identity) -> None:
         """Note that a node has connected, and dial it at the address it gave."""
         self.heard[caller.nid] = self._loop.time()
-        self._follow()
+        self._update_links()
         self.readiness.forget(caller.nid)
         self._links.hint(caller.nid, caller.addr)
 
     def peer_frame(self, caller: Identity, frame: Frame) -> None:
         """Handle a frame from another member. Raises ProtocolError."""
-        self._wake_up()
+        self._catch_up_ticks()
         self.heard[caller.nid] = self._loop.time()
         if frame.type == FrameType.MESSAGE:
             me = self._me
@@ -334,15 +334,19 @@ class Driver:
         work = self.raft.take()
         self._notice.show()  # before we send anything that invalidates the published lease
         self._send(work.send_now)
-        if self._is_followed_late():
-            self._follow()
+        if self._are_links_stale():
+            self._update_links()
         for read in work.reads:
             self.publisher.add_read(read.context, read.index, read.clock_ms)
         for context in work.failed_reads:
             self.publisher.add_failed_read(context)
         self.publisher.pump(work.commit, self)
-        if work.role_change is not None or work.membership is not None or self._is_out_untold:
-            self._tell(work.role_change)
+        if (
+            work.role_change is not None
+            or work.membership is not None
+            or self._is_removal_unreported
+        ):
+            self._report_role(work.role_change)
         if self._is_refused and self.raft.accepts:
             self._is_refused = False
             self._serving.resend()
@@ -353,7 +357,7 @@ class Driver:
         if self._ticks.is_asleep and self._rest_ticks() == 1:  # the next tick has something to do
             self._timer.cancel()
             self._tick()
-        self._release()
+        self._wake_waiters()
 
     def _send(self, outgoing: Sequence[Message]) -> None:
         for message in outgoing:
@@ -392,14 +396,14 @@ class Driver:
         """Send the messages that were waiting for the disk, merging acknowledgements."""
         if self._durable:
             durable, self._durable = self._durable, []
-            self._send(without_outdone(durable))
+            self._send(merge_acks(durable))
 
     def _reset(self, snapshot: SnapshotState, hard: HardState) -> None:
         self.disk.submit(
             Call(lambda: self._wal.reset(snapshot.index, snapshot.term, hard), lambda: None)
         )
 
-    def _follow(self) -> None:
+    def _update_links(self) -> None:
         """Keep links to all members, and to callers that we do not know as members yet."""
         me = self._me
         membership, certain = self.raft.membership, self.raft.committed_membership
@@ -418,7 +422,7 @@ class Driver:
         targets.pop(me.nid, None)
         self._links.follow(targets.values())
 
-    def _is_followed_late(self) -> bool:
+    def _are_links_stale(self) -> bool:
         followed = self._followed
         return (
             followed is None
@@ -426,7 +430,7 @@ class Driver:
             or followed[1] is not self.raft.committed_membership
         )
 
-    def _tell(self, soft: SoftState | None) -> None:
+    def _report_role(self, soft: SoftState | None) -> None:
         """Report our role to the serving process, and ask it to resend batches if necessary."""
         before = self._soft
         now = self._soft = soft or before
@@ -438,15 +442,15 @@ class Driver:
             now.role != Role.REMOVED and membership.is_complete and self._reaches_enough(now.leader)
         )
         told = (now.role, now.term, now.leader, addr, can_serve)
-        self._is_out_untold = now.role == Role.REMOVED and not self.is_published
-        if told != self._told and not self._is_out_untold:
+        self._is_removal_unreported = now.role == Role.REMOVED and not self.is_published
+        if told != self._told and not self._is_removal_unreported:
             self._told = told
             self._serving.role(*told)
         if now.role == Role.REMOVED and (before is None or before.role != now.role):
             self._host.log(logging.WARNING, REMOVED_TEXT)
         if before is not None and before[1:] == now[1:]:
             return
-        self._resending.begin_anew()
+        self._resending.reset_backoff()
         is_open = now.accepts if now.leader == self._me.nid else bool(now.leader)
         if is_open and self._reaches(now.leader):
             self._is_refused = False
@@ -497,7 +501,7 @@ class Driver:
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
         """Adopt the snapshot at `index` that the serving process has written."""
-        if self._is_news(index, term):
+        if self._is_better_snapshot(index, term):
             membership = self.raft.log.membership_at(index).encode()
             self.snapshot = SnapshotFile(path, index, term, self.raft.clock_ms, membership)
             self._damaged = ""
@@ -523,7 +527,7 @@ class Driver:
         publisher = self.publisher
         return publisher.published >= self.raft.log.commit and not publisher.is_blocked
 
-    def _is_news(self, index: int, term: int) -> bool:
+    def _is_better_snapshot(self, index: int, term: int) -> bool:
         """Whether a snapshot matches our log and is newer than ours, or replaces a damaged one."""
         known = self.snapshot
         is_old = known is not None and index < known.index + (known.path != self._damaged)
@@ -603,7 +607,7 @@ class Driver:
         self._waiters.append(waiter)
         return waiter
 
-    def _release(self) -> None:
+    def _wake_waiters(self) -> None:
         if self._waiters:
             waiters, self._waiters = self._waiters, []
             for waiter in filter(lambda one: not one.done(), waiters):

@@ -48,7 +48,7 @@ class Fields:
         self._values = header
         self._what = what
 
-    def _take(self, name: str, fits: Callable[[Any], bool]) -> Any:
+    def _checked(self, name: str, fits: Callable[[Any], bool]) -> Any:
         value = self._values.get(name)
         if not fits(value):
             raise ProtocolError(f"{self._what} from a peer has a bad {name}: {value!r:.80}")
@@ -56,27 +56,27 @@ class Fields:
 
     def number(self, name: str, maximum: int = 2**64 - 1) -> int:
         """An integer from 0 to `maximum`."""
-        value: int = self._take(name, lambda v: type(v) is int and 0 <= v <= maximum)
+        value: int = self._checked(name, lambda v: type(v) is int and 0 <= v <= maximum)
         return value
 
     def text(self, name: str, length_max: int = 4096) -> str:
         """A string of at most `length_max` characters."""
-        value: str = self._take(name, lambda v: isinstance(v, str) and len(v) <= length_max)
+        value: str = self._checked(name, lambda v: isinstance(v, str) and len(v) <= length_max)
         return value
 
     def flag(self, name: str) -> bool:
         """A boolean."""
-        value: bool = self._take(name, lambda v: isinstance(v, bool))
+        value: bool = self._checked(name, lambda v: isinstance(v, bool))
         return value
 
     def blob(self, name: str, length_max: int = 64 * KIB) -> bytes:
         """A byte string of at most `length_max` bytes."""
-        value: bytes = self._take(name, lambda v: isinstance(v, bytes) and len(v) <= length_max)
+        value: bytes = self._checked(name, lambda v: isinstance(v, bytes) and len(v) <= length_max)
         return value
 
     def texts(self, name: str, count_max: int = 256) -> list[str]:
         """A list of strings."""
-        value: list[str] = self._take(
+        value: list[str] = self._checked(
             name,
             lambda v: (
                 isinstance(v, list) and len(v) <= count_max and all(isinstance(t, str) for t in v)
@@ -86,7 +86,7 @@ class Fields:
 
     def table(self, name: str) -> dict[str, object]:
         """A map with string keys."""
-        value: dict[str, object] = self._take(
+        value: dict[str, object] = self._checked(
             name, lambda v: isinstance(v, dict) and all(isinstance(key, str) for key in v)
         )
         return value

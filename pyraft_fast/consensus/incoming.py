@@ -25,7 +25,7 @@ from pyraft_fast.consensus.identity import (
     read_hello,
 )
 from pyraft_fast.consensus.receiving import Receiver
-from pyraft_fast.consensus.saying import Sayer
+from pyraft_fast.consensus.saying import ThrottledLog
 from pyraft_fast.errors import ProtocolError, RaftException, TryAgain
 from pyraft_fast.limits import PEER_FRAME_BYTES_MAX
 from pyraft_fast.security.certificates import reason_of
@@ -46,7 +46,7 @@ class PeerServer:
         self._links: dict[str, _Caller] = {}
         self._lines_left = LOG_LINES_MAX
         self._lines_from = 0.0
-        self._strangers = Sayer(host.log, LOG_SECONDS)
+        self._strangers = ThrottledLog(host.log, LOG_SECONDS)
 
     async def start(self, listener: socket.socket) -> None:
         """Begin to accept on an already bound and listening socket."""
@@ -133,7 +133,7 @@ class _Caller(asyncio.BufferedProtocol):
     def __init__(self, server: PeerServer, host: PeerHost) -> None:
         self._server = server
         self._host = host
-        self._receiver = Receiver(host, self._take, self._failed)
+        self._receiver = Receiver(host, self._on_opening_frame, self._failed)
         self.get_buffer = self._receiver.reader.get_buffer  # type: ignore[method-assign]
         self.buffer_updated = self._receiver.buffer_updated  # type: ignore[method-assign]
         self._transport: asyncio.Transport | None = None
@@ -159,7 +159,7 @@ class _Caller(asyncio.BufferedProtocol):
             self.address = f"{name[0]}:{name[1]}"
         is_encrypted = transport.get_extra_info("ssl_object") is not None
         self.entry = Entry(self._host.door, is_encrypted)
-        _watch_silence(transport.get_extra_info("socket"))
+        _enable_keepalive(transport.get_extra_info("socket"))
         if not self._server.opened(self):
             self._server.complain(f"too many connections on the peer port; {self.address} dropped")
             self.drop()
@@ -191,14 +191,14 @@ class _Caller(asyncio.BufferedProtocol):
         self._server.complain(f"connection from {who} closed: {error}")
         self.drop()
 
-    def _take(self, frame: Frame) -> None:
+    def _on_opening_frame(self, frame: Frame) -> None:
         """Handle a frame that arrives before the link is established."""
         if self._task is not None:
             raise ProtocolError("a second frame after a request")
         if frame.type in (FrameType.PROVE, FrameType.PROOF):
             self._prove(frame)
         elif self.entry.lack:
-            self._keep_out(frame.type, self.entry.lack)
+            self._refuse_unproven(frame.type, self.entry.lack)
         elif frame.type == FrameType.HELLO:
             self._greet(frame)
         elif frame.type == FrameType.REQUEST:
@@ -210,12 +210,12 @@ class _Caller(asyncio.BufferedProtocol):
         try:
             answer = self.entry.answer(frame)
         except Unproven as error:
-            self._keep_out(frame.type, str(error))
+            self._refuse_unproven(frame.type, str(error))
         else:
             if self._transport is not None:
                 self._transport.write(answer)
 
-    def _keep_out(self, kind: int, lack: str) -> None:
+    def _refuse_unproven(self, kind: int, lack: str) -> None:
         """Tell an unauthenticated caller what it lacks, revealing nothing about this node."""
         self._server.turned_away(
             f"connection from {self.address} closed: it has not proven that it is a node of ours"
@@ -292,7 +292,7 @@ class _Caller(asyncio.BufferedProtocol):
             self._deadline = None
 
 
-def _watch_silence(sock: socket.socket | None) -> None:
+def _enable_keepalive(sock: socket.socket | None) -> None:
     """Enable TCP keepalive. We only read from links, so a vanished caller would go unnoticed."""
     if sock is None:
         return

@@ -27,7 +27,7 @@ from pyraft_fast.consensus.dialing import Unanswered, Unreachable, ask, ask_any,
 from pyraft_fast.consensus.door import Door
 from pyraft_fast.consensus.frames import Fields
 from pyraft_fast.consensus.identity import INCARNATION_MAX, Identity
-from pyraft_fast.consensus.saying import Sayer
+from pyraft_fast.consensus.saying import ThrottledLog
 from pyraft_fast.errors import (
     ClusterDown,
     ProtocolError,
@@ -151,10 +151,10 @@ def decide(
         leaders = [a.leader_addr for a in alive if a.leader_addr]
         return Join(clusters.pop(), tuple(dict.fromkeys([*leaders, *(a.addr for a in alive)])))
     if settled:
-        reason = f"node {settled[0].nid} was removed from its cluster; its files must go first"
+        reason = f"node {settled[0].nid} was removed from its cluster; empty its folder first"
         return Wait(reason, True)
     if me.observes:
-        return Wait("this node is to have no vote, so the others found the cluster")
+        return Wait("this node will have no vote, so the others must create the cluster")
     others = [a for a in others if not a.observes]
     if groups and not expect:
         return Wait(
@@ -173,7 +173,7 @@ def _may_found(
         return Wait(f"no answer yet from {', '.join(silent)}")
     mine = listing_of(me, answers)
     if not mine:
-        return Wait("the member list stands for no address yet")
+        return Wait("the member list does not resolve to any address yet")
     if len(mine) < expect:
         return Wait(f"{len(mine)} of {expect} nodes are there: {', '.join(mine)}")
     for other in others:
@@ -235,7 +235,7 @@ class Joiner:
         self._expect = settings.expect or 0
         self._overwrite_peer = settings.overwrite_peer
         self._rng = rng
-        self._sayer = Sayer(log, SAY_AGAIN_SECONDS)
+        self._throttled_log = ThrottledLog(log, SAY_AGAIN_SECONDS)
         self._look_up = look_up
         self._door = door
         self._unheard: dict[str, str] = {}  # why each silent address did not answer
@@ -265,7 +265,7 @@ class Joiner:
             is_counted = bool(self._expect or not groups) and len(listing) >= self._expect
             names = tuple(sorted(self._names))
             self._me = self._me._replace(listing=listing if is_counted else (), names=names)
-            self._look_at_backups(answers)
+            self._compare_backups(answers)
             verdict = decide(self._me, answers, given, self._expect, groups)
             if isinstance(verdict, Found):
                 return verdict
@@ -276,7 +276,7 @@ class Joiner:
                 verdict = Wait(reason)
             level = logging.WARNING if verdict.is_wrong else logging.INFO
             why = self._why([at for at, a in answers.items() if a is None])
-            self._sayer.say(
+            self._throttled_log.say(
                 level, f"looking for the cluster: {verdict.reason}{why}", verdict.reason
             )
             await asyncio.sleep(ROUND_SECONDS * self._rng.uniform(0.5, 1.5))
@@ -310,10 +310,10 @@ class Joiner:
         for address, answer in zip(addresses, heard, strict=True):
             if not families or (":" in address.host) in families:
                 found[str(address)] = answer
-        self._look_at_name(text, [a for a in found.values() if a is not None])
+        self._classify_name(text, [a for a in found.values() if a is not None])
         return found
 
-    def _look_at_name(self, text: str, answers: Sequence[Answer]) -> None:
+    def _classify_name(self, text: str, answers: Sequence[Answer]) -> None:
         """Record whether more nodes may appear behind the name `text`."""
         others = [a for a in answers if not _is_same(self._me, a)]
         if others:
@@ -323,7 +323,7 @@ class Joiner:
         if is_alone or stands_for_both or len({a.incarnation for a in answers}) > 1:
             self._groups.add(text)
 
-    def _look_at_backups(self, answers: Mapping[str, Answer | None]) -> None:
+    def _compare_backups(self, answers: Mapping[str, Answer | None]) -> None:
         others = [a for a in answers.values() if a is not None and not _is_same(self._me, a)]
         if self._me.loads and any(other.backup == self._me.backup for other in others):
             self.is_backup_shared = True

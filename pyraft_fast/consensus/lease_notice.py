@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast.core.raft import Raft
-from pyraft_fast.core.reads import NOT_SHOWN
+from pyraft_fast.core.reads import NO_LEASE
 
 WANTED_TICKS: Final = 1000  # how long to keep publishing after a lease read came through the pipe
 
@@ -23,7 +23,7 @@ class LeaseNotice:
         self._raft = raft
         self._post = post
         self._ticks_left = 0
-        self._shown = NOT_SHOWN
+        self._shown = NO_LEASE
 
     @property
     def is_wanted(self) -> bool:
@@ -40,9 +40,9 @@ class LeaseNotice:
 
     def show(self) -> None:
         """Publish the current lease if it has changed."""
-        if self._ticks_left or self._shown is not NOT_SHOWN:
+        if self._ticks_left or self._shown is not NO_LEASE:
             raft = self._raft
-            lease = raft.reads.by_lease_now(raft) if self._ticks_left else NOT_SHOWN
+            lease = raft.reads.by_lease_now(raft) if self._ticks_left else NO_LEASE
             if lease != self._shown:
                 self._post(*lease)
             self._shown = lease

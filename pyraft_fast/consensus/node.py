@@ -134,10 +134,10 @@ class Node:
         settings = self._settings
         loop = asyncio.get_running_loop()
         await loop.run_in_executor(None, recovery.discard_blank_log, settings)
-        found = await loop.run_in_executor(None, recovery.look, settings)
+        found = await loop.run_in_executor(None, recovery.scan_folder, settings)
         if found.log is None:
             await self._find_cluster(found)
-            found = await loop.run_in_executor(None, recovery.look, settings)
+            found = await loop.run_in_executor(None, recovery.scan_folder, settings)
         start = number_of_start(now_ms(), self._rng)
         recovered = await loop.run_in_executor(None, recovery.open_log, settings, found, start)
         self._run(recovered)
@@ -164,7 +164,7 @@ class Node:
                 None, recovery.found_cluster, settings, found, cluster, incarnation, 1
             )
             return
-        self._say_ready(0, incarnation, 1, None)
+        self._report_ready(0, incarnation, 1, None)
         self._parent.role("joining", 0, "", "", False)
         joiner = self._joiner = Joiner(
             self._identity, settings, self._rng, self.log, door=self.door
@@ -182,7 +182,7 @@ class Node:
             self.log(
                 logging.WARNING,
                 "the listed nodes have a cluster already, and this node takes its data: the file "
-                "given with -l is not loaded. To begin anew from that file, stop all nodes, empty "
+                "given with -l is not loaded. To start over from that file, stop all nodes, empty "
                 "their folders and start them with it",
             )
         await loop.run_in_executor(
@@ -220,7 +220,7 @@ class Node:
             ClusterClock(raft, settings.folder, settings.nid, identity.cluster),
         )
         if self._joiner is None:
-            self._say_ready(
+            self._report_ready(
                 identity.cluster, identity.incarnation, recovered.start, recovered.snapshot
             )
         self._joiner = None
@@ -237,9 +237,9 @@ class Node:
         """Route frames and batches straight to `driver` from now on."""
         self._driver = driver
         self.peer_frame = driver.peer_frame  # type: ignore[method-assign]
-        self.look = driver.wake  # type: ignore[method-assign]
+        self.on_bell = driver.wake  # type: ignore[method-assign]
 
-    def _say_ready(self, cluster: int, incarnation: int, start: int, snapshot: object) -> None:
+    def _report_ready(self, cluster: int, incarnation: int, start: int, snapshot: object) -> None:
         file = snapshot if isinstance(snapshot, SnapshotFile) else None
         self._publisher.named = "" if file is None else file.path
         self._parent.ready(
@@ -260,7 +260,7 @@ class Node:
         if self._driver is not None:
             self._driver.intake.propose(start, batch, count, payload)
 
-    def look(self) -> None:
+    def on_bell(self) -> None:
         """Handle the doorbell: the slot has a batch or the ring has room. Replaced in `_drive`."""
 
     def read(self, context: int, by_lease: bool) -> None:
@@ -361,7 +361,7 @@ class Node:
             try:
                 await self._control.hand_over(HANDOVER_SECONDS_MAX)
             except RaftException as error:
-                self.log(logging.INFO, f"while it ended: {error}")
+                self.log(logging.INFO, f"could not hand over leadership: {error}")
         self.links.close()
         self.server.close()
         if driver is not None:
@@ -449,20 +449,20 @@ class Node:
     async def answer(self, op: str, args: dict[str, object]) -> dict[str, object]:
         """Answer a request of another node. Raises RaftException."""
         if op == "PROBE":
-            return self._about_me().value()
+            return self._probe_answer().value()
         if op == "INVITE":
-            return self._take_invitation(Fields(args, "an invitation"))
+            return self._accept_invitation(Fields(args, "an invitation"))
         if self._driver is None:
             raise TryAgain(f"node {self._identity.nid} has no cluster yet")
         return await self._control.from_peer(op, args)
 
-    def _take_invitation(self, fields: Fields) -> dict[str, object]:
+    def _accept_invitation(self, fields: Fields) -> dict[str, object]:
         if self._joiner is None:
             raise MembershipError(f"node {self._identity.nid} is not looking for a cluster")
         self._joiner.invite(fields.text("addr", 512))
         return {}
 
-    def _about_me(self) -> Answer:
+    def _probe_answer(self) -> Answer:
         if self._driver is None:
             if self._joiner is not None:
                 return self._joiner.answer()

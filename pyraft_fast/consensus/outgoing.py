@@ -18,7 +18,7 @@ from pyraft_fast.consensus.dialing import Unreachable, connect, look_up
 from pyraft_fast.consensus.frames import Fields, FrameType
 from pyraft_fast.consensus.identity import REFUSED_JOINING, Hello, PeerHost, Refusal
 from pyraft_fast.consensus.outlet import Outlet, Target
-from pyraft_fast.consensus.saying import Sayer
+from pyraft_fast.consensus.saying import ThrottledLog
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.security.certificates import reason_of
 
@@ -71,7 +71,7 @@ class PeerLink:
         self._host = host
         self._rng = rng
         self._kick = asyncio.Event()
-        self._trouble = Sayer(host.log, SAME_TROUBLE_SECONDS)
+        self._trouble = ThrottledLog(host.log, SAME_TROUBLE_SECONDS)
         self._task = asyncio.get_running_loop().create_task(self._run())
         self._task.add_done_callback(self._ended)
 

@@ -68,14 +68,14 @@ class Outlet:
         if transport is None or transport.is_closing():  # the link will notice shortly
             return False
         if transport.get_write_buffer_size() > PEER_QUEUE_BYTES_MAX:
-            self._look_if_stuck()
+            self._check_stuck()
             return False
         transport.writelines(parts)
         if transport.get_write_buffer_size():
             self._given += sum(map(len, parts))
         return True
 
-    def _look_if_stuck(self) -> None:
+    def _check_stuck(self) -> None:
         """Call `on_stuck` if the peer has stopped reading from a full queue."""
         now, moved = asyncio.get_running_loop().time(), self.moved_bytes()
         if moved != self._stuck[0]:

@@ -28,7 +28,7 @@ class Served(Protocol):
     """What the serving side may ask for; see node.Node."""
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> None: ...
-    def look(self) -> None: ...
+    def on_bell(self) -> None: ...
     def read(self, context: int, by_lease: bool) -> None: ...
     def applied(self, index: int) -> None: ...
     def snapshot_taken(self, path: str, index: int, term: int) -> None: ...
@@ -84,12 +84,12 @@ class ParentPipe(asyncio.BufferedProtocol):
         try:
             self._decoder.buffer_updated(nbytes)
             for message in self._decoder.messages():
-                self._take(message)
+                self._dispatch(message)
         except Exception as error:
             self.fatal(error)
         self._hear(nbytes)  # last, so that batches in the slot cannot overtake these
 
-    def _take(self, message: pipe.Message) -> None:
+    def _dispatch(self, message: pipe.Message) -> None:
         if self._is_failing:
             return
         served = self._served
@@ -116,12 +116,12 @@ class ParentPipe(asyncio.BufferedProtocol):
         elif isinstance(message, pipe.Digests):
             served.digests(message.nid, message.note)
         elif isinstance(message, pipe.Shutdown):
-            served.look()  # empty the slot first
+            served.on_bell()  # empty the slot first
             self._on_shutdown()
         else:
-            self._take_request(served, message)
+            self._dispatch_request(served, message)
 
-    def _take_request(self, served: Served, message: pipe.Message) -> None:
+    def _dispatch_request(self, served: Served, message: pipe.Message) -> None:
         if isinstance(message, pipe.Change):
             served.change(message.request_id, message.op, message.nid, message.addr)
         elif isinstance(message, pipe.Transfer):
@@ -129,7 +129,7 @@ class ParentPipe(asyncio.BufferedProtocol):
         elif isinstance(message, pipe.Status):
             served.status(message.request_id)
         elif isinstance(message, pipe.Leave):
-            served.look()  # empty the slot first
+            served.on_bell()  # empty the slot first
             served.leave(message.request_id, message.hands_over)
         else:
             raise ProtocolError(f"{type(message).__name__} is not for this process")

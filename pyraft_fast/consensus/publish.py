@@ -153,29 +153,29 @@ class Publisher:
         if self._blocked is None or self._put(self._blocked):
             self._publish(commit, source)
         if self._is_urgent or self._lazy_bytes > LAZY_BYTES_MAX or self._blocked is not None:
-            self._tell()
+            self._wake_reader()
         elif self._lazy_bytes and not self._is_late:
             if self.attends:
-                self._tell()
-            self._call_late()
+                self._wake_reader()
+            self._schedule_wake()
 
-    def _tell(self) -> None:
+    def _wake_reader(self) -> None:
         self._is_urgent = False
         self._lazy_bytes = 0
         if self._ring.wake_needed():
             self._wake()
 
-    def _call_late(self) -> None:
+    def _schedule_wake(self) -> None:
         if self._later is not None:
             self._is_late = True
-            self._later(self._tell_late)
+            self._later(self._wake_late)
 
-    def _tell_late(self) -> None:
+    def _wake_late(self) -> None:
         self._is_late = False
         if self._lazy_bytes:
-            self._tell()
+            self._wake_reader()
             if self.attends:
-                self._call_late()
+                self._schedule_wake()
 
     def _publish(self, commit: int, source: Source) -> None:
         published = self._published

@@ -55,7 +55,7 @@ class Recovered(NamedTuple):
     notes: list[str]
 
 
-def look(settings: Settings) -> Found:
+def scan_folder(settings: Settings) -> Found:
     """See whether the folder holds a log and a snapshot. Raises StorageError, StartError."""
     log = Wal.identity(settings.folder, settings.nid)
     if log is None and settings.load:

@@ -150,7 +150,7 @@ def examine(folder: str, nid: str, disk: Disk = OS_DISK) -> Survivor:
     if names.diverged_name(nid) in _listed(disk, folder):
         notes.append(
             "this node was stopped since its data were wrong; recover another one if you can "
-            f"({names.diverged_name(nid)} says more; it stays, and no start passes it)"
+            f"({names.diverged_name(nid)} has details; it is kept and blocks every start)"
         )
     identity = log.segments[0].head.identity
     file = None if found is None else _file_of(found)

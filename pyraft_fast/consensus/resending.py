@@ -41,7 +41,7 @@ class Resending:
             self._timer = self._loop.call_later(self._seconds, self._again)
             self._seconds = min(2 * self._seconds, WAIT_SECONDS_MAX)
 
-    def begin_anew(self) -> None:
+    def reset_backoff(self) -> None:
         """Reset the backoff, because the leader or its willingness to accept has changed."""
         self._seconds = WAIT_SECONDS
 

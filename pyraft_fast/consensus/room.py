@@ -16,7 +16,7 @@ import contextlib
 import logging
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyraft_fast.consensus.saying import Sayer
+from pyraft_fast.consensus.saying import ThrottledLog
 from pyraft_fast.errors import RaftException, StorageError
 from pyraft_fast.limits import MIB, SNAPSHOTS_KEPT
 from pyraft_fast.storage import names
@@ -53,11 +53,11 @@ class Room:
         self._nid = nid
         self._loop = asyncio.get_running_loop()
         self._found = Measured(ENDLESS_BYTES, 0, 0)
-        self._is_looking = False
-        self._looked_at = -1  # the last log index at the previous check
+        self._is_measuring = False
+        self._measured_at = -1  # the last log index at the previous check
         self._is_full = False  # the log has run out of space since that check
         self._is_short = False
-        self._sayer = Sayer(driver.log, SAY_SECONDS)
+        self._throttled_log = ThrottledLog(driver.log, SAY_SECONDS)
         self._asked: dict[int, float] = {}  # time of the first snapshot request, by log start
         self._full_at = -1  # index at which the log found no room
         self._wait_until = 0.0
@@ -81,19 +81,19 @@ class Room:
         """How many of the newest snapshots stay."""
         return 1 if self._is_short else SNAPSHOTS_KEPT
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Measure free space in a thread, and reclaim some if it is running short."""
-        is_news = self._is_short or self._is_full or self._wal.last != self._looked_at
-        if is_news and not self._is_looking:
-            self._is_looking = True
-            self._looked_at = self._wal.last
+        is_news = self._is_short or self._is_full or self._wal.last != self._measured_at
+        if is_news and not self._is_measuring:
+            self._is_measuring = True
+            self._measured_at = self._wal.last
             snapshot = self._driver.snapshot
             path = "" if snapshot is None else snapshot.path
             looking = self._loop.run_in_executor(None, _measure, self._folder, self._nid, path)
-            looking.add_done_callback(self._looked)
+            looking.add_done_callback(self._on_measured)
 
-    def _looked(self, looking: asyncio.Future[Measured]) -> None:
-        self._is_looking = False
+    def _on_measured(self, looking: asyncio.Future[Measured]) -> None:
+        self._is_measuring = False
         if looking.cancelled() or looking.exception() is not None:
             return  # the log writer will notice a broken disk
         free, newest, written = self._found = looking.result()
@@ -115,7 +115,7 @@ class Room:
             self._driver.drop_old_files()
             worth = 0 if is_full else max(self._usable // GAIN_SHARE, newest // SHORT_SHARE)
             if behind > worth and not written and (is_full or self._driver.is_published):
-                self._say(need)
+                self._warn(need)
                 self._asked.setdefault(first, self._loop.time())
                 self._driver.want_snapshot()
 
@@ -134,7 +134,7 @@ class Room:
                 self._driver.raft.transfer(None)
                 self._driver.wake()
         self._is_full = True
-        self.look()
+        self.check()
         if self._found.written or now < self._wait_until:
             return None
         return StorageError(
@@ -145,19 +145,19 @@ class Room:
             error.errno,
         )
 
-    def _say(self, need: int) -> None:
+    def _warn(self, need: int) -> None:
         free = self._found.free
         room = f"{_shown(free)} are free in {self._folder}, and the next snapshot may need "
         if free >= need:
             topic = "short"
-            outlook = "It is written now, so that old log can go; with more room that is rarer"
+            outlook = "It is written now to free old log; more space would make this less frequent"
         else:
             topic = "too little"
             outlook = (
                 "If it finds no room, old log stays, and the node has to stop when the disk is "
                 "full: make room, or give the folder a larger disk"
             )
-        self._sayer.say(logging.WARNING, f"{room}{_shown(need)}. {outlook}", topic)
+        self._throttled_log.say(logging.WARNING, f"{room}{_shown(need)}. {outlook}", topic)
 
 
 def _measure(folder: str, nid: str, newest: str) -> Measured:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 
 
-class Sayer:
+class ThrottledLog:
     """Passes messages to `log`, suppressing repeats within `seconds`."""
 
     def __init__(self, log: Callable[[int, str], None], seconds: float) -> None:

@@ -22,7 +22,7 @@ from pyraft_fast import _entry
 from pyraft_fast._wire import Frame, encode_frame
 from pyraft_fast.consensus.frames import Fields, FrameType
 from pyraft_fast.consensus.identity import PeerHost
-from pyraft_fast.consensus.saying import Sayer
+from pyraft_fast.consensus.saying import ThrottledLog
 from pyraft_fast.core.membership import Membership
 from pyraft_fast.errors import DamagedFile, ProtocolError, StorageError
 from pyraft_fast.limits import SNAPSHOT_CHUNK_BYTES
@@ -128,7 +128,7 @@ class SnapshotSender:
         self._on_end = on_end
         self._on_damage = on_damage
         self._verified = ""  # path of the file that was verified last
-        self._trouble = Sayer(host.log, SAME_TROUBLE_SECONDS)
+        self._trouble = ThrottledLog(host.log, SAME_TROUBLE_SECONDS)
         self._transfers: dict[str, _Transfer] = {}
 
     def indexes(self) -> list[int]:
@@ -252,9 +252,9 @@ class SnapshotSender:
             self._verified = path
             loop = asyncio.get_running_loop()
             looking = loop.run_in_executor(self._pool, verify_snapshot, path)
-            looking.add_done_callback(lambda done: self._looked(path, done))
+            looking.add_done_callback(lambda done: self._on_verified(path, done))
 
-    def _looked(self, path: str, looking: asyncio.Future[Meta]) -> None:
+    def _on_verified(self, path: str, looking: asyncio.Future[Meta]) -> None:
         error = None if looking.cancelled() else looking.exception()
         if error is not None:
             self._on_damage(path, error)
@@ -267,7 +267,7 @@ class SnapshotSender:
         if ok:
             self._host.log(logging.INFO, f"snapshot of index {transfer.offer.index} to {nid}: done")
         else:
-            self._trouble.say(logging.WARNING, f"the snapshot for {nid} does not arrive: {text}")
+            self._trouble.say(logging.WARNING, f"the snapshot for {nid} was not delivered: {text}")
         self._on_end(nid, ok)
 
 
@@ -277,7 +277,7 @@ def _read_chunk(fd: int, path: str, offset: int) -> tuple[int, bytes]:
     except OSError as error:
         raise failed("read", path, error) from error
     if not data:
-        raise DamagedFile(f"{path} has only {offset} bytes any more")
+        raise DamagedFile(f"{path} has shrunk to {offset} bytes")
     return offset, data
 
 
@@ -302,7 +302,7 @@ class SnapshotReceiver:
         self._folder = folder
         self._on_done = on_done
         self._commit = commit
-        self._trouble = Sayer(host.log, SAME_TROUBLE_SECONDS)
+        self._trouble = ThrottledLog(host.log, SAME_TROUBLE_SECONDS)
         self._offer: Offer | None = None
         self._partial: PartialSnapshot | None = None
         # The latest acknowledgement and its recipient.
@@ -440,7 +440,7 @@ class SnapshotReceiver:
         self._send(nid, [self._answer[1]])
 
     def _fail(self, nid: str, offer: Offer, error: Exception) -> None:
-        self._trouble.say(logging.WARNING, f"the snapshot from {nid} cannot be taken: {error}")
+        self._trouble.say(logging.WARNING, f"the snapshot from {nid} cannot be stored: {error}")
         self._acknowledge(nid, offer, 0, "failed", str(error))
 
     def _ended(self, task: asyncio.Task[None]) -> None:

@@ -13,7 +13,7 @@ from typing import Final
 from pyraft_fast.consensus.identity import Identity
 from pyraft_fast.consensus.peers import PeerLinks
 from pyraft_fast.core.raft import Raft
-from pyraft_fast.core.replication import hear_part
+from pyraft_fast.core.replication import on_partial_message
 from pyraft_fast.limits import KIB
 
 LONG_BYTES_MIN: Final = 64 * KIB  # shorter queues drain well within any timeout
@@ -29,7 +29,7 @@ class Transfers:
 
     def came(self, caller: Identity) -> None:
         """Report that part of a message has arrived from `caller`."""
-        hear_part(self._raft, caller.nid, caller.incarnation)
+        on_partial_message(self._raft, caller.nid, caller.incarnation)
 
     def tick(self) -> None:
         """Report the links that have sent part of a large message since the last tick."""
@@ -37,5 +37,5 @@ class Transfers:
             queued, moved = self._links.queued_bytes(nid), self._links.moved_bytes(nid)
             was_queued, had_moved = self._seen.get(nid, (0, 0))
             if was_queued >= LONG_BYTES_MIN and moved > had_moved:
-                hear_part(self._raft, nid, peer.incarnation)
+                on_partial_message(self._raft, nid, peer.incarnation)
             self._seen[nid] = (queued, moved)

@@ -77,7 +77,7 @@ class Witness:
         self._raft = raft
         self._seen: dict[int, Seen] = {}
 
-    def look(self) -> None:
+    def record_progress(self) -> None:
         """Record the followers' progress, which the core forgets when it stops leading."""
         raft = self._raft
         for peer in raft.progress.values():
@@ -92,7 +92,7 @@ class Witness:
         `linked` is the node that already has a link under this name, if any. It was last heard from
         `silence` seconds ago.
         """
-        self.look()
+        self.record_progress()
         caller, life = hello.caller, hello.life
         if not life.start:
             return None
@@ -133,7 +133,7 @@ class Witness:
             code = REFUSED_NODE if is_home else REFUSED_TWICE
             return Refusal(code, twice(caller.nid, linked.addr, caller.addr))
         if silence < GONE_SECONDS:
-            reason = f"node {caller.nid} is still heard of from {linked.addr}"
+            reason = f"node {caller.nid} is still connected from {linked.addr}"
             return Refusal(REFUSED_NODE, f"{reason}; does it run twice?")
         return None
 

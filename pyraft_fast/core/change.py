@@ -119,7 +119,7 @@ def _append(raft: State, membership: Membership) -> int:
     index = raft.log.last + 1
     payload = membership.encode()
     raft.log.append(Entry.make(KIND_CONFIG, index, raft.term, raft.clock_ms, payload))
-    raft.take_membership()
+    raft.adopt_membership()
     return index
 
 
@@ -161,14 +161,14 @@ def _has_caught_up(raft: State, peer: Progress) -> bool:
 def on_committed(raft: State) -> None:
     """A membership was committed: notify the nodes it removes, which may include this one."""
     if raft.role is Role.LEADER and raft.log.config_index <= raft.log.commit:
-        _tell_who_left(raft, raft.log.membership)
-        raft.take_peers()
+        _notify_removed(raft, raft.log.membership)
+        raft.update_peers()
         if not raft.is_voter:
             _hand_over(raft)
     removal.notice_own_removal(raft)
 
 
-def _tell_who_left(raft: State, membership: Membership) -> None:
+def _notify_removed(raft: State, membership: Membership) -> None:
     """Best effort: a node that misses the notice gets it when it asks for votes."""
     index = len(raft.log.configs) - 2
     if index < 0:

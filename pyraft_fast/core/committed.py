@@ -26,10 +26,10 @@ def compare(raft: State, message: Message) -> None:
     entries = message.entries
     index = min(message.index + len(entries), raft.log.commit)
     place = index - message.index
-    hold(raft, index, entries[place - 1].term if place else message.log_term)
+    check_term(raft, index, entries[place - 1].term if place else message.log_term)
 
 
-def hold(raft: State, index: int, term: int) -> None:
+def check_term(raft: State, index: int, term: int) -> None:
     """Raise LostEntries unless committed entry `index` has `term`, as it does on the leader."""
     log = raft.log
     here = log.term(index)
@@ -42,7 +42,7 @@ def hold(raft: State, index: int, term: int) -> None:
         f"leads term {raft.term}, has one of term {term} in its place: a majority has lost what it "
         "had acknowledged. That happens when files of a node are put back from an older copy or a "
         "virtual machine is reset, and with --fsync everysec and never when machines lose power. "
-        "This node must not go on with data that the cluster no longer has. To have it take the "
+        "This node must not go on with data that the cluster no longer has. To give it the "
         "cluster's data, move all its files out of its folder and start it with -e; to keep its "
         "data instead, stop all nodes and make a new cluster of it with `pyraft-fast recover`"
     )

@@ -30,10 +30,10 @@ def tick(raft: State) -> None:
     raft.election_elapsed += 1
     raft.reads.expire(raft.ticks - raft.config.election_ticks_max)
     if _is_alone(raft):
-        campaign(raft, is_sent=False)  # nobody else to wait for
+        campaign(raft, is_transfer=False)  # nobody else to wait for
     elif raft.election_elapsed >= raft.election_timeout:
         if _may_campaign(raft):
-            ask_before(raft)
+            start_prevote(raft)
         else:
             raft.set_leader("")
             raft.restart_election_timer()
@@ -56,7 +56,7 @@ def _is_alone(raft: State) -> bool:
     return len(raft.log.membership.voters) == 1
 
 
-def _is_complete(raft: State, message: Message) -> bool:
+def _is_up_to_date(raft: State, message: Message) -> bool:
     """Whether the sender's log is at least as up to date as ours (thesis section 3.6.1)."""
     log = raft.log
     if message.log_term != log.last_term:
@@ -86,7 +86,7 @@ def _may_vote(raft: State) -> bool:
 # Requesting votes
 
 
-def ask_before(raft: State) -> None:
+def start_prevote(raft: State) -> None:
     """Ask the voters whether this node could win an election."""
     if raft.role is Role.CANDIDATE:
         raft.move(Role.FOLLOWER)
@@ -95,13 +95,13 @@ def ask_before(raft: State) -> None:
         raft.move(Role.PRE_CANDIDATE)
     raft.restart_election_timer()
     raft.votes = {raft.nid: True}
-    if _verdict(raft) == _WON:
-        campaign(raft, is_sent=False)
+    if _tally(raft) == _WON:
+        campaign(raft, is_transfer=False)
         return
-    raft.send_now += _questions(raft, MessageKind.PREVOTE, raft.term + 1, False, 0)
+    raft.send_now += _vote_requests(raft, MessageKind.PREVOTE, raft.term + 1, False, 0)
 
 
-def campaign(raft: State, is_sent: bool, given_up: int = 0) -> None:
+def campaign(raft: State, is_transfer: bool, given_up: int = 0) -> None:
     """Start a new term as a candidate.
 
     `is_transfer` means that the old leader asked for it. `given_up` is the number of transfers that
@@ -112,14 +112,14 @@ def campaign(raft: State, is_sent: bool, given_up: int = 0) -> None:
     raft.set_vote(raft.term + 1, raft.nid)
     raft.restart_election_timer()
     raft.votes = {raft.nid: True}
-    if _verdict(raft) == _WON:
-        _lead(raft)
+    if _tally(raft) == _WON:
+        _become_leader(raft)
         raft.is_term_durable = False  # no reply proves that our own vote is on disk
         return
-    raft.send_after_sync += _questions(raft, MessageKind.VOTE, raft.term, is_sent, given_up)
+    raft.send_after_sync += _vote_requests(raft, MessageKind.VOTE, raft.term, is_transfer, given_up)
 
 
-def _questions(
+def _vote_requests(
     raft: State, kind: MessageKind, term: int, flag: bool, context: int
 ) -> list[Message]:
     return [
@@ -141,7 +141,7 @@ def _questions(
     ]
 
 
-def _verdict(raft: State) -> int:
+def _tally(raft: State) -> int:
     """Count the current voters' answers: 1 if won, -1 if lost, 0 if undecided."""
     voters = raft.log.membership.voters
     answers = [raft.votes[member.nid] for member in voters if member.nid in raft.votes]
@@ -149,7 +149,7 @@ def _verdict(raft: State) -> int:
     return vote_result(granted, len(answers) - granted, len(voters))
 
 
-def _lead(raft: State) -> None:
+def _become_leader(raft: State) -> None:
     """Take office and append a no-op, whose commit also commits all earlier entries."""
     raft.move(Role.LEADER)
     raft.set_leader(raft.nid)
@@ -160,7 +160,7 @@ def _lead(raft: State) -> None:
     raft.is_term_durable = True
     raft.reads.number = 0
     raft.progress = {}
-    replication.take_peers(raft)
+    replication.update_peers(raft)
     index = raft.log.last + 1
     raft.term_start = index
     raft.log.append(Entry.make(KIND_NOOP, index, raft.term, raft.clock_ms, b""))
@@ -184,7 +184,7 @@ def _answer(raft: State, message: Message, kind: MessageKind, term: int, flag: b
 
 def on_prevote(raft: State, message: Message) -> None:
     """Tell the sender whether it would get our vote. This promises and changes nothing."""
-    granted = message.term > raft.term and _may_vote(raft) and _is_complete(raft, message)
+    granted = message.term > raft.term and _may_vote(raft) and _is_up_to_date(raft, message)
     term = message.term if granted else raft.term
     raft.send_now.append(_answer(raft, message, MessageKind.PREVOTE_REPLY, term, granted))
 
@@ -194,7 +194,7 @@ def on_vote(raft: State, message: Message) -> None:
     is_free = raft.vote == message.sender or (
         not raft.vote and not raft.leader and not raft.lease.forbids_vote(raft, message)
     )
-    if is_free and _may_vote(raft) and _is_complete(raft, message):
+    if is_free and _may_vote(raft) and _is_up_to_date(raft, message):
         if raft.role is Role.PRE_CANDIDATE:
             raft.become_follower(raft.term, "")
         if not raft.vote:
@@ -212,9 +212,9 @@ def on_prevote_reply(raft: State, message: Message) -> None:
     if message.flag and message.term == raft.term:
         return  # granted for a term that has begun since
     _count(raft, message)
-    verdict = _verdict(raft)
+    verdict = _tally(raft)
     if verdict == _WON:
-        campaign(raft, is_sent=False)
+        campaign(raft, is_transfer=False)
     elif verdict == _LOST:
         raft.become_follower(raft.term, "")
 
@@ -222,9 +222,9 @@ def on_prevote_reply(raft: State, message: Message) -> None:
 def on_vote_reply(raft: State, message: Message) -> None:
     """Count a vote, and become the leader if a majority is in favour."""
     _count(raft, message)
-    verdict = _verdict(raft)
+    verdict = _tally(raft)
     if verdict == _WON:
-        _lead(raft)
+        _become_leader(raft)
     elif verdict == _LOST:
         raft.become_follower(raft.term, "")
 
@@ -238,7 +238,7 @@ def on_timeout_now(raft: State, message: Message) -> None:
     if raft.lease.forbids_campaign(raft, message):
         return
     if _may_campaign(raft) and raft.role in (Role.FOLLOWER, Role.PRE_CANDIDATE):
-        campaign(raft, is_sent=True, given_up=message.context)
+        campaign(raft, is_transfer=True, given_up=message.context)
 
 
 # Terms

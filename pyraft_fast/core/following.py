@@ -36,19 +36,19 @@ def on_append(raft: State, message: Message) -> None:
     if previous > log.last or log.term(previous) != message.log_term:
         if previous == log.commit:
             committed.compare(raft, message)
-        _refuse_append(raft, message)
+        _reject_append(raft, message)
         return
     entries = message.entries
     last = previous + len(entries)
     if entries:
-        _take_entries(raft, message)
+        _merge_entries(raft, message)
     commit = min(message.commit, last)
     if commit > log.commit:
         raft.commit_to(commit)
     _accept_append(raft, message.sender, message.incarnation, last)
 
 
-def _take_entries(raft: State, message: Message) -> None:
+def _merge_entries(raft: State, message: Message) -> None:
     log = raft.log
     entries = message.entries
     membership = log.membership
@@ -66,7 +66,7 @@ def _take_entries(raft: State, message: Message) -> None:
     if entries[-1].time_ms > raft.clock_ms:
         raft.clock_ms = entries[-1].time_ms
     if log.membership is not membership:  # the index may be the same, so compare objects
-        raft.take_membership()
+        raft.adopt_membership()
 
 
 def _accept_append(raft: State, nid: str, incarnation: int, index: int) -> None:
@@ -90,7 +90,7 @@ def _accept_append(raft: State, nid: str, incarnation: int, index: int) -> None:
     )
 
 
-def _refuse_append(raft: State, message: Message) -> None:
+def _reject_append(raft: State, message: Message) -> None:
     log = raft.log
     hint = log.find_agreement(message.index - 1, message.log_term, log.commit)
     raft.send_now.append(
@@ -136,7 +136,7 @@ def on_heartbeat(raft: State, message: Message) -> None:
 def on_read_reply(raft: State, message: Message) -> None:
     """Handle the leader's answer to READ. A granted index is always in the leader's own term."""
     if message.flag and message.index <= raft.log.commit:
-        committed.hold(raft, message.index, message.term)
+        committed.check_term(raft, message.index, message.term)
     raft.reads.on_reply(message)
 
 
@@ -160,7 +160,7 @@ def install_snapshot(raft: State, message: Message) -> None:
         elif membership is not None:
             log.restart(index, message.log_term, membership)
             raft.set_snapshot(SnapshotState(index, message.log_term, membership))
-            raft.take_membership()
+            raft.adopt_membership()
             removal.notice_own_removal(raft)
     if raft.leader and raft.leader != raft.nid:
         _accept_append(raft, raft.leader, raft.known.get(raft.leader, 0), log.commit)

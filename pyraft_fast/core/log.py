@@ -124,10 +124,10 @@ class RaftLog:
 
     # Members
 
-    def found(self, membership: Membership) -> None:
+    def set_base_membership(self, membership: Membership) -> None:
         """Insert the snapshot's membership before those in the log. Call this first, and once."""
         self.configs.insert(0, (self.commit, membership))
-        self._take_newest_config()
+        self._use_newest_config()
 
     def committed_membership(self) -> Membership:
         """The newest membership whose entry is committed."""
@@ -140,7 +140,7 @@ class RaftLog:
                 return membership
         return self.configs[0][1]
 
-    def _take_newest_config(self) -> None:
+    def _use_newest_config(self) -> None:
         self.config_index, self.membership = self.configs[-1]
 
     # Reading
@@ -247,7 +247,7 @@ class RaftLog:
         membership = Membership.decode(entry.payload)
         membership.check_follows(self.membership)
         self.configs.append((entry.index, membership))
-        self._take_newest_config()
+        self._use_newest_config()
 
     def truncate(self, last: int) -> None:
         """Drop all entries after `last`, undoing any membership change among them."""
@@ -273,7 +273,7 @@ class RaftLog:
             job.proves = min(job.proves, last)
         while len(self.configs) > 1 and self.configs[-1][0] > last:
             self.configs.pop()
-        self._take_newest_config()
+        self._use_newest_config()
 
     def restart(self, index: int, term: int, membership: Membership) -> None:
         """Drop all entries, and continue after a snapshot at `index`."""
@@ -289,7 +289,7 @@ class RaftLog:
         for job in self._jobs:
             job.proves = 0
         self.configs[:] = [(index, membership)]
-        self._take_newest_config()
+        self._use_newest_config()
 
     def compact(self, index: int) -> None:
         """Forget the entries up to `index`. A snapshot covers them, so storage may delete them."""

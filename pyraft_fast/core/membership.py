@@ -168,7 +168,7 @@ class Membership(NamedTuple):
     def _check_incarnation(self, nid: str, incarnation: int) -> None:
         if incarnation in self.removed:
             raise MembershipError(
-                f"node {nid} was removed from the cluster; its files must go before it can return"
+                f"node {nid} was removed from the cluster; empty its folder before it rejoins"
             )
         if any(member.incarnation == incarnation for member in self.members):
             raise MembershipError(f"node {nid} runs on a copy of another member's files")

@@ -34,7 +34,7 @@ from typing import Final
 from pyraft_fast import _wire
 from pyraft_fast._wire import Message
 
-__all__ = ["REPLIES", "Message", "MessageKind", "without_outdone"]
+__all__ = ["REPLIES", "Message", "MessageKind", "merge_acks"]
 
 
 class MessageKind(IntEnum):
@@ -68,7 +68,7 @@ REPLIES: Final = frozenset(
 _wire.know(kind for kind in MessageKind if kind is not MessageKind.SNAPSHOT)
 
 
-def without_outdone(messages: Sequence[Message]) -> Sequence[Message]:
+def merge_acks(messages: Sequence[Message]) -> Sequence[Message]:
     """Drop append acknowledgements that the next one supersedes.
 
     If a follower stores entries 5, 6 and 7 in one write, it only needs to acknowledge 7. The leader
@@ -78,14 +78,14 @@ def without_outdone(messages: Sequence[Message]) -> Sequence[Message]:
         return messages
     kept: list[Message] = []
     for message in messages:
-        if kept and _outdoes(message, kept[-1]):
+        if kept and _supersedes(message, kept[-1]):
             kept[-1] = message
         else:
             kept.append(message)
     return kept
 
 
-def _outdoes(message: Message, before: Message) -> bool:
+def _supersedes(message: Message, before: Message) -> bool:
     return (
         message.kind == before.kind == MessageKind.APPEND_REPLY
         and message.flag

@@ -91,7 +91,7 @@ class Raft(State):
     never go backwards and must keep running while the machine sleeps. Only leases use it.
     """
 
-    __slots__ = ("_membership_told", "_soft", "table")
+    __slots__ = ("_membership_reported", "_soft", "table")
 
     def __init__(
         self,
@@ -105,9 +105,9 @@ class Raft(State):
         super().__init__(config, log, hard, membership, rng, clock_ms)
         self.table = TABLE[Role.FOLLOWER]
         self._soft: SoftState | None = None
-        self._membership_told: Membership | None = None
+        self._membership_reported: Membership | None = None
         self.restart_election_timer()
-        self.take_membership()
+        self.adopt_membership()
         removal.notice_own_removal(self)
 
     # Inputs
@@ -203,7 +203,7 @@ class Raft(State):
         log = self.log
         if is_full(log, self.config.uncommitted_bytes_max):
             self._is_full = True
-            self._is_told = False
+            self._is_reported = False
             return False
         if now_ms > self.clock_ms:
             self.clock_ms = now_ms
@@ -296,15 +296,15 @@ class Raft(State):
             work.reads, reads.done = reads.done, []
         if reads.failed:
             work.failed_reads, reads.failed = reads.failed, []
-        if not self._is_told:
-            self._tell(work)
+        if not self._is_reported:
+            self._add_changes(work)
         return work
 
-    def _tell(self, work: Work) -> None:
-        self._is_told = True
+    def _add_changes(self, work: Work) -> None:
+        self._is_reported = True
         membership = self.log.membership
-        if membership != self._membership_told:
-            self._membership_told = work.membership = membership
+        if membership != self._membership_reported:
+            self._membership_reported = work.membership = membership
         soft = SoftState(self._shown_role().value, self.term, self.leader, self.accepts)
         if soft != self._soft:
             self._soft = work.role_change = soft
@@ -326,8 +326,8 @@ class Raft(State):
         super().move(role)
         self.table = TABLE[role]
 
-    def membership_is_certain(self) -> None:
+    def on_membership_committed(self) -> None:
         change.on_committed(self)
 
-    def take_peers(self) -> None:
-        replication.take_peers(self)
+    def update_peers(self) -> None:
+        replication.update_peers(self)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 ROUNDS_MAX: Final = 4  # in flight at once; further reads wait for the next round
 
 
-class Shown(NamedTuple):
+class PublishedLease(NamedTuple):
     """A published lease: nothing after `commit` is committed until `until_ms` (steady clock).
 
     `clock_ms` is the cluster time for reads at that index.
@@ -36,7 +36,7 @@ class Shown(NamedTuple):
     until_ms: int
 
 
-NOT_SHOWN: Final = Shown(0, 0, 0)
+NO_LEASE: Final = PublishedLease(0, 0, 0)
 
 
 class _Round(NamedTuple):
@@ -55,7 +55,7 @@ class _Bundle(NamedTuple):
     contexts: list[int]
 
 
-def _before_what_follows(raft: State, clock_ms: int) -> int:
+def _cap_at_next_entry(raft: State, clock_ms: int) -> int:
     """Cap the time of a read at the timestamp of the first uncommitted entry.
 
     Suppose a key expires at 100, and that entry is a PERSIST stamped 99. A read at 101 would see
@@ -102,17 +102,17 @@ class Reads:
         else:
             self.waiting += asks
 
-    def by_lease_now(self, raft: State) -> Shown:
+    def by_lease_now(self, raft: State) -> PublishedLease:
         """The current lease, which allows reads at the commit index until it expires."""
         until_ms = raft.lease.until_ms(raft) if raft.role is Role.LEADER else 0
         commit = raft.log.commit
         newest = raft.log.read(commit, commit + 1, 1) if until_ms else ()
         if not newest:
-            return NOT_SHOWN
+            return NO_LEASE
         clock_ms = max(self.clock_ms, newest[0].time_ms, raft.lease.clock_ms(raft))
-        clock_ms = _before_what_follows(raft, clock_ms)
+        clock_ms = _cap_at_next_entry(raft, clock_ms)
         self.clock_ms = max(self.clock_ms, clock_ms)
-        return Shown(commit, clock_ms, until_ms)
+        return PublishedLease(commit, clock_ms, until_ms)
 
     def begin_round(self, raft: State) -> bool:
         """Start a round for the waiting reads. Returns whether peers must confirm it."""
@@ -120,7 +120,7 @@ class Reads:
             return False
         self.number += 1
         asks, self.waiting = self.waiting, []
-        clock_ms = _before_what_follows(raft, raft.clock_ms)
+        clock_ms = _cap_at_next_entry(raft, raft.clock_ms)
         self._rounds.append(_Round(self.number, raft.log.commit, clock_ms, asks))
         if raft.voting_peers:
             return True

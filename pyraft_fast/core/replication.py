@@ -23,7 +23,7 @@ from pyraft_fast.limits import APPEND_ENTRIES_MAX, PROBE_BYTES_MAX
 # Sending
 
 
-def take_peers(raft: State) -> None:
+def update_peers(raft: State) -> None:
     """Bring `raft.progress` in line with the current membership.
 
     A leaving member keeps receiving entries until its removal is committed, because it has clients
@@ -246,7 +246,7 @@ def on_append_reply(raft: State, message: Message) -> None:
         return
     peer.heard_tick = raft.ticks
     if not message.flag:
-        _on_refusal(raft, peer, message)
+        _on_rejection(raft, peer, message)
         return
     peer.attends = message.hint != 0
     index = message.index
@@ -265,10 +265,10 @@ def on_append_reply(raft: State, message: Message) -> None:
     if is_news and peer.is_voter:
         advance_commit(raft)
         if raft.transferee == peer.nid:
-            transfer.go(raft)  # it may have caught up with this answer
+            transfer.prompt_successor(raft)  # it may have caught up with this answer
 
 
-def _on_refusal(raft: State, peer: Progress, message: Message) -> None:
+def _on_rejection(raft: State, peer: Progress, message: Message) -> None:
     """Move `peer.next` back after a rejected APPEND, skipping whole terms (paper section 5.3).
 
     For example, with each entry shown as its term:
@@ -365,7 +365,7 @@ def on_heartbeat_reply(raft: State, message: Message) -> None:
         raft.reads.confirm(raft)
 
 
-def hear_part(raft: State, nid: str, incarnation: int) -> None:
+def on_partial_message(raft: State, nid: str, incarnation: int) -> None:
     """Count progress on a partly transferred message as a sign of life from that node.
 
     Heartbeats may be stuck behind a large message. That should neither start an election nor make

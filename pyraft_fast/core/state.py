@@ -41,8 +41,8 @@ class State:
 
     __slots__ = (
         "_is_full",
+        "_is_reported",
         "_is_saved",
-        "_is_told",
         "_snapshot",
         "attends",
         "clock_ms",
@@ -94,7 +94,7 @@ class State:
         self.incarnation = config.incarnation
         self.log = log
         self.rng = rng
-        log.found(membership)
+        log.set_base_membership(membership)
         log.commit = max(log.commit, min(hard.commit, log.last))
         # The node may have stored a snapshot from a newer term, and crashed before saving the term.
         is_behind = log.last_term > hard.term
@@ -128,7 +128,7 @@ class State:
         self._snapshot: SnapshotState | None = None
         self._is_full = False  # the leader has too many uncommitted entries
         self._is_saved = not is_behind
-        self._is_told = False
+        self._is_reported = False
 
     # Properties
 
@@ -159,15 +159,15 @@ class State:
 
     # Transitions
 
-    def tell(self) -> None:
+    def report_changes(self) -> None:
         """Have the next Work report any change in role, leader or membership."""
-        self._is_told = False
+        self._is_reported = False
 
     def move(self, role: Role) -> None:
         """Change the role. The transition must be in LEGAL."""
         check((self.role, role) in LEGAL, "a legal change of role", self.nid, self.role, role)
         self.role = role
-        self._is_told = False
+        self._is_reported = False
 
     def set_vote(self, term: int, vote: str) -> None:
         """Set term and vote, which change nowhere else. The next Work saves them."""
@@ -177,14 +177,14 @@ class State:
         self.term = term
         self.vote = vote
         self._is_saved = False
-        self._is_told = False
+        self._is_reported = False
 
     def set_leader(self, nid: str) -> None:
         """Set the leader ("" for none), and fail reads that depended on the previous one."""
         if nid != self.leader:
             self.leader = nid
             self.reads.fail_all(self)
-            self._is_told = False
+            self._is_reported = False
 
     def set_snapshot(self, snapshot: SnapshotState) -> None:
         """Ask the driver to restart the log on disk after `snapshot`."""
@@ -223,27 +223,27 @@ class State:
         log.commit = index
         if self._is_full and _is_half_empty(log, self.config.uncommitted_bytes_max):
             self._is_full = False
-            self._is_told = False
+            self._is_reported = False
         if is_open:
-            self.membership_is_certain()
+            self.on_membership_committed()
 
-    def take_membership(self) -> None:
+    def adopt_membership(self) -> None:
         """Adopt the log's membership after an append, a truncation or a snapshot changed it."""
         membership = self.log.membership
         self.known = {member.nid: member.incarnation for member in membership.members}
         me = membership.get(self.nid)
         self.is_voter = me is not None and me.incarnation == self.incarnation and me.is_voter
-        self._is_told = False
+        self._is_reported = False
         if self.role is Role.LEADER:
-            self.take_peers()
+            self.update_peers()
 
     # Hooks for `Raft`
 
-    def membership_is_certain(self) -> None:
+    def on_membership_committed(self) -> None:
         """Called when the commit index advances during a membership change."""
         raise NotImplementedError
 
-    def take_peers(self) -> None:
+    def update_peers(self) -> None:
         """Called when the membership changes while this node leads."""
         raise NotImplementedError
 

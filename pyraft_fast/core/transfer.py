@@ -28,8 +28,8 @@ def start(raft: State, nid: str) -> None:
     peer = _chosen(raft, nid)
     raft.transferee = peer.nid
     raft.transfer_elapsed = 0
-    raft.tell()
-    go(raft)
+    raft.report_changes()
+    prompt_successor(raft)
 
 
 def _chosen(raft: State, nid: str) -> Progress:
@@ -68,7 +68,7 @@ def best_successor(raft: State, can_catch_up: bool = True) -> Progress | None:
     return max(ready or unknown or alive, key=lambda peer: (peer.match, peer.nid), default=None)
 
 
-def go(raft: State) -> None:
+def prompt_successor(raft: State) -> None:
     """Tell the successor to campaign if it has the whole log."""
     peer = raft.progress.get(raft.transferee)
     if peer is not None and peer.state == REPLICATE and peer.match == raft.log.last:
@@ -101,6 +101,6 @@ def tick(raft: State) -> None:
     if is_late or peer is None or not peer.is_voter:
         raft.transferee = ""
         raft.lease.give_up_transfer(raft)
-        raft.tell()
+        raft.report_changes()
     elif raft.transfer_elapsed % raft.config.heartbeat_ticks == 0:
-        go(raft)
+        prompt_successor(raft)

@@ -19,7 +19,7 @@ from pyraft_fast.bench.charts import charts_of
 from pyraft_fast.bench.draw import Chart, even_ticks, label_of, log_ticks, page, svg
 from pyraft_fast.bench.foreign import need_module
 from pyraft_fast.bench.model import Fact, Figure, Point, Results, median_figure, percentile
-from pyraft_fast.bench.peers import NotHere
+from pyraft_fast.bench.peers import NotInstalled
 from pyraft_fast.bench.replies import HttpReplies, RespReplies, encode
 from pyraft_fast.bench.run import chosen_servers, run
 from pyraft_fast.bench.suites import FOREIGN, LEVELS, SUITES, server, suite
@@ -375,9 +375,9 @@ def test_places_that_cannot_be_written_are_named_before_anything_runs(
 
 
 def test_a_peer_that_is_missing_is_named_with_its_package(tmp_path: Path) -> None:
-    with pytest.raises(NotHere, match="pip install --no-deps no_such_module"):
+    with pytest.raises(NotInstalled, match="pip install --no-deps no_such_module"):
         need_module("python3", "no_such_module")
-    with pytest.raises(NotHere, match="cannot be started"):
+    with pytest.raises(NotInstalled, match="cannot be started"):
         need_module(str(tmp_path / "python"), "json")
 
 

@@ -288,7 +288,7 @@ def test_a_caller_without_a_client_certificate_is_still_checked(tmp_path: Path, 
     two = certified("n2", authority, BOTH if case == "a web server" else SERVER_ONLY)
     two.answers = lambda op, args: {"op": op}
     assert one.door is not None
-    contexts = one.door._between()
+    contexts = one.door._tls_contexts()
     contexts.client, contexts.is_server_only = authority.context(), case != "no certificate"
     contexts.client.check_hostname = False
 

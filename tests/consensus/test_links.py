@@ -345,8 +345,8 @@ def test_members_are_found_behind_a_silent_address(monkeypatch: pytest.MonkeyPat
 
     async def test() -> None:
         joiner = make_joiner(one, [])
-        assert await announcing._who_lives_at("nobody:1") == []
-        assert await announcing._who_lives_at("pods:1") == [joiner.answer()]
+        assert await announcing._probe_all("nobody:1") == []
+        assert await announcing._probe_all("pods:1") == [joiner.answer()]
 
     run_with([one], test)
 

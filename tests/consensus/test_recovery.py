@@ -54,7 +54,7 @@ def write_file(settings: Settings, index: int, term: int, time_ms: int) -> str:
 
 
 def recovered(settings: Settings) -> tuple[Raft, recovery.Recovered]:
-    found = recovery.open_log(settings, recovery.look(settings))
+    found = recovery.open_log(settings, recovery.scan_folder(settings))
     return make_raft(settings, found, random.Random(1)), found
 
 

@@ -65,7 +65,7 @@ def test_a_new_leader_is_asked_sooner_again_and_nobody_after_the_end() -> None:
     for _ in range(3):
         scene.resending.later()
         scene.fire()
-    scene.resending.begin_anew()
+    scene.resending.reset_backoff()
     scene.resending.later()
     assert scene.waits[-1] == WAIT_SECONDS
     scene.resending.close()

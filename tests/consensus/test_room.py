@@ -113,37 +113,37 @@ def test_a_snapshot_is_asked_for_before_there_is_no_room_for_it(
     make: Make, free: int, log: int, newest: int, asked: int
 ) -> None:
     world = make(free, log, newest)
-    world.keeper.look()
+    world.keeper.check()
     assert (world.asked, len(world.lines)) == (asked, asked)
-    world.keeper.look()
+    world.keeper.check()
     assert len(world.lines) == asked, "once in a while"
 
 
 def test_little_room_means_short_tails_and_one_snapshot(make: Make) -> None:
     world = make(100_000, 900, 100)
-    world.keeper.look()
+    world.keeper.check()
     assert (world.keeper.tail_bytes, world.keeper.tail_bytes_max) == (64 * MIB, 1024 * MIB)
     assert (world.keeper.snapshots_kept, world.dropped) == (2, 0)
     world.free, world.wal.size_bytes = 100, 100 * MIB
     world.wal.last += 1
-    world.keeper.look()
+    world.keeper.check()
     assert (world.keeper.tail_bytes, world.keeper.tail_bytes_max) == (25 * MIB, 50 * MIB)
     assert (world.keeper.snapshots_kept, world.dropped) == (1, 1)
 
 
 def test_the_log_leaves_what_the_next_snapshot_needs(make: Make) -> None:
     world = make(300, 100, 40)
-    world.keeper.look()
+    world.keeper.check()
     assert world.left == (40, 51), "as much as the newest, and as the log from there on"
     world.free = 120
     world.wal.last += 1
-    world.keeper.look()
+    world.keeper.check()
     assert world.left == (120, 0), "all, until it has been tried"
     world.now += room.TRY_SECONDS
-    world.keeper.look()
+    world.keeper.check()
     assert world.left == (0, 0)
     world.written = 30
-    world.keeper.look()
+    world.keeper.check()
     assert world.left == (110, 0)
 
 

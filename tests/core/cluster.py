@@ -15,7 +15,7 @@ from pyraft_fast._wire import FrameReader, decode_message, encode_message
 from pyraft_fast.core.membership import Member, Membership
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.raft import Raft
-from pyraft_fast.core.reads import NOT_SHOWN
+from pyraft_fast.core.reads import NO_LEASE
 from pyraft_fast.core.work import Config, HardState, Role, SnapshotState, Work
 from pyraft_fast.limits import PEER_FRAME_BYTES_MAX
 from tests.core.disk import Job, MemoryDisk, founding_entry
@@ -53,7 +53,7 @@ class Node:
         self.nid = nid
         self.incarnation = incarnation
         self.disk = MemoryDisk(cluster.invariants)
-        self.shown = NOT_SHOWN  # of its lease, to its serving side; as good without the node
+        self.shown = NO_LEASE  # of its lease, to its serving side; as good without the node
         self.is_up = False
         self.is_removed = False
         self.applied = 0
@@ -82,7 +82,7 @@ class Node:
             self.disk.snapshot_time_ms,
         )
         self.applied = self.disk.snapshot.index
-        self.shown = NOT_SHOWN
+        self.shown = NO_LEASE
         self.steady_from = self.cluster.rng.randint(1, 1_000_000)  # the machine was booted anew
         if not self.cluster.now:
             self.raft.lease.vote_hold = 0  # founded, not restarted

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyraft_fast.core.reads import NOT_SHOWN
+from pyraft_fast.core.reads import NO_LEASE
 from tests.core.single import led_alone, raft_of
 from tests.core.test_leases import LEASE_MS, SENT_MS, leased, ready
 
@@ -22,13 +22,13 @@ def test_what_is_shown_of_the_clock_never_goes_back() -> None:
 
 
 def test_no_lease_is_shown_by_who_holds_none() -> None:
-    assert ready(raft_of()).reads.by_lease_now(raft_of()) == NOT_SHOWN
+    assert ready(raft_of()).reads.by_lease_now(raft_of()) == NO_LEASE
     raft = leased(raft_of())
     raft.transfer("2")
-    assert raft.reads.by_lease_now(raft) == NOT_SHOWN
+    assert raft.reads.by_lease_now(raft) == NO_LEASE
     raft = leased(raft_of())
     raft.become_follower(raft.term + 1, "")
-    assert raft.reads.by_lease_now(raft) == NOT_SHOWN
+    assert raft.reads.by_lease_now(raft) == NO_LEASE
 
 
 def test_a_sole_voter_shows_its_lease_for_a_while_too() -> None:

@@ -16,7 +16,7 @@ from tests.samples import examples
 
 
 def founded(log: RaftLog) -> RaftLog:
-    log.found(members())
+    log.set_base_membership(members())
     return log
 
 
@@ -146,7 +146,7 @@ def test_memberships_are_recovered_from_the_log_above_the_snapshot() -> None:
     entries = [config_entry(1, 1, one), entry(2, 1), config_entry(3, 1, two), entry(4, 1)]
     configs = [entries[0], entries[2]]
     log = RaftLog(Shelf(entries), 1, 4, 1, (2, 1), configs)
-    log.found(one)
+    log.set_base_membership(one)
     assert [index for index, _ in log.configs] == [2, 3]
     assert log.membership == two
 
@@ -257,7 +257,7 @@ OPERATIONS = st.lists(
 def test_the_log_equals_a_plain_list(operations: list[tuple[str, int, int]]) -> None:
     shelf = Shelf()
     log = RaftLog(shelf, bytes_max=600)
-    log.found(Membership(0))
+    log.set_base_membership(Membership(0))
     model: list[int] = []
     jobs: list[list[int]] = []
     pending: list[tuple[int, int, list[Entry]]] = []

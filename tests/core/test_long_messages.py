@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyraft_fast.core.messages import MessageKind
 from pyraft_fast.core.progress import PROBE
-from pyraft_fast.core.replication import hear_part
+from pyraft_fast.core.replication import on_partial_message
 from pyraft_fast.limits import PROBE_BYTES_MAX
 from tests.core.single import CONFIG, accept, lead, message, obey, raft_of, tick, to
 from tests.core.test_replication import propose
@@ -32,11 +32,11 @@ def test_a_leader_whose_long_message_moves_goes_on_leading() -> None:
     raft = lead(raft_of())
     obey(raft)
     for _ in range(4 * CONFIG.election_ticks_max):
-        hear_part(raft, "2", 2)
+        on_partial_message(raft, "2", 2)
         tick(raft)
     assert raft.is_leader
     for _ in range(2 * CONFIG.election_ticks_max):
-        hear_part(raft, "2", 22)  # another life of that node
+        on_partial_message(raft, "2", 22)  # another life of that node
         tick(raft)
     assert not raft.is_leader
 
@@ -45,12 +45,12 @@ def test_a_follower_does_not_call_for_an_election_while_the_leaders_message_come
     raft = raft_of()
     raft.step(message(MessageKind.HEARTBEAT, "2", 1))
     for _ in range(4 * CONFIG.election_ticks_max):
-        hear_part(raft, "2", 2)
+        on_partial_message(raft, "2", 2)
         tick(raft)
     assert not [m for m in obey(raft).send_now if m.kind == MessageKind.PREVOTE]
     heard = raft.lease.heard_tick
     for _ in range(2 * CONFIG.election_ticks_max):
-        hear_part(raft, "3", 3)  # who does not lead
+        on_partial_message(raft, "3", 3)  # who does not lead
         tick(raft)
     assert [m for m in obey(raft).send_now if m.kind == MessageKind.PREVOTE]
     assert raft.lease.heard_tick == heard, "nothing is promised for less than a message"

@@ -8,7 +8,7 @@ import pytest
 
 from pyraft_fast._wire import Frame, FrameReader, decode_message, encode_message
 from pyraft_fast.core.entry import Entry
-from pyraft_fast.core.messages import Message, MessageKind, without_outdone
+from pyraft_fast.core.messages import Message, MessageKind, merge_acks
 from pyraft_fast.errors import ProtocolError
 from tests.core.single import entries_of, entry, message
 
@@ -91,9 +91,9 @@ def reply(index: int, term: int = 3, flag: bool = True, sender: str = "2") -> Me
 
 def test_the_last_answer_stands_for_those_before_it() -> None:
     replies = [reply(5), reply(6), reply(7)]
-    assert without_outdone(replies) == replies[2:]
-    assert without_outdone(replies[:1]) == replies[:1]
-    assert without_outdone([]) == []
+    assert merge_acks(replies) == replies[2:]
+    assert merge_acks(replies[:1]) == replies[:1]
+    assert merge_acks([]) == []
 
 
 @pytest.mark.parametrize(
@@ -109,4 +109,4 @@ def test_the_last_answer_stands_for_those_before_it() -> None:
 )
 def test_no_answer_is_lost_that_says_something_else(later: Message) -> None:
     replies = [reply(5), later]
-    assert without_outdone(replies) == replies
+    assert merge_acks(replies) == replies

@@ -184,7 +184,7 @@ class Chief(Driver):
     def _tail(self, index: int) -> int:
         return self.dice.randint(self.rules.log.first, index + 1)
 
-    def _is_followed_late(self) -> bool:
+    def _are_links_stale(self) -> bool:
         return False
 
     def propose(self, proposal: Proposal) -> None:
@@ -338,7 +338,7 @@ class Process:
         self.loop.add_reader(self.to_consensus, self._bell)
         self.loop.add_reader(self.link.fileno(), self._readable)
         if self.is_joining:
-            self.loop.call_soon(self.node._say_ready, 0, OWN, start, None)
+            self.loop.call_soon(self.node._report_ready, 0, OWN, start, None)
 
     @property
     def slot(self) -> Any:
@@ -351,7 +351,7 @@ class Process:
             path, index = self.files.newest()
             found = SnapshotFile(path, index, 1, 0, MEMBERS.encode()) if index else None
             if not self.is_joining:
-                self.node._say_ready(7, OWN, self.start, found)
+                self.node._report_ready(7, OWN, self.start, found)
             self.chief = Chief(self, self.kept, found)
             self.node._drive(self.chief)
             if self.node._applied is not None:
@@ -369,7 +369,7 @@ class Process:
 
     def _bell(self) -> None:
         clear(self.to_consensus)
-        self.node.look()
+        self.node.on_bell()
 
     def _readable(self) -> None:
         room = self.parent.get_buffer(-1)

@@ -64,7 +64,7 @@ ELECTION: Final[list[Bug]] = [
             "raft.votes[message.sender + len(raft.votes) * '+'] = message.flag",
         ),
         (
-            f"{_ELECTION}_verdict",
+            f"{_ELECTION}_tally",
             "[raft.votes[member.nid] for member in voters if member.nid in raft.votes]",
             "[*raft.votes.values()]",
         ),
@@ -83,14 +83,14 @@ ELECTION: Final[list[Bug]] = [
     bug(
         "election-without-log-comparison",
         "votes go to candidates that lack committed entries",
-        (f"{_ELECTION}_is_complete", "log = raft.log", "return True"),
+        (f"{_ELECTION}_is_up_to_date", "log = raft.log", "return True"),
         seeds=40,
     ),
     bug(
         "election-by-log-length",
         "the longer log wins, whatever the term of its last entry",
         (
-            f"{_ELECTION}_is_complete",
+            f"{_ELECTION}_is_up_to_date",
             "return message.log_term > log.last_term",
             "return message.index >= log.last",
         ),
@@ -99,7 +99,7 @@ ELECTION: Final[list[Bug]] = [
         "half-is-a-majority",
         "off by one: two of four, or one of two, decide",
         (
-            f"{_ELECTION}_verdict",
+            f"{_ELECTION}_tally",
             "vote_result(granted, len(answers) - granted, len(voters))",
             "vote_result(granted, len(answers) - granted, len(voters) - 1 or 1)",
         ),
@@ -155,7 +155,7 @@ REPLICATION: Final[list[Bug]] = [
         "late-append-cuts-log",
         "an append that arrives late cuts the entries behind it, acknowledged ones too",
         (
-            f"{_FOLLOWING}_take_entries",
+            f"{_FOLLOWING}_merge_entries",
             "if log.term(entry.index) != entry.term:",
             "if True:",
         ),
@@ -169,7 +169,7 @@ REPLICATION: Final[list[Bug]] = [
             "if previous < log.commit:",
             "if previous < log.first - 1:",
         ),
-        (f"{_FOLLOWING}_take_entries", "if log.term(entry.index) != entry.term:", "if True:"),
+        (f"{_FOLLOWING}_merge_entries", "if log.term(entry.index) != entry.term:", "if True:"),
         (f"{_LOG}truncate", "check(self.commit <= last < self.last,", "check(last < self.last,"),
         (
             f"{_LOG}truncate",
@@ -197,7 +197,7 @@ REPLICATION: Final[list[Bug]] = [
     bug(
         "conflict-not-truncated",
         "entries of a deposed leader stay where the new one has others",
-        (f"{_FOLLOWING}_take_entries", "if log.term(entry.index) != entry.term:", "if False:"),
+        (f"{_FOLLOWING}_merge_entries", "if log.term(entry.index) != entry.term:", "if False:"),
         seeds=300,
     ),
     bug(
@@ -378,7 +378,7 @@ MEMBERSHIP: Final[list[Bug]] = [
         "demoted-voter-counted",
         "a voter that lost its vote still counts in majorities",
         (
-            f"{_REPLICATION}take_peers",
+            f"{_REPLICATION}update_peers",
             "peer.is_voter = member.is_voter",
             "peer.is_voter = peer.is_voter or member.is_voter",
         ),
@@ -387,7 +387,7 @@ MEMBERSHIP: Final[list[Bug]] = [
     bug(
         "learner-counted-as-voter",
         "learners count in majorities",
-        (f"{_REPLICATION}take_peers", "peer.is_voter = member.is_voter", "peer.is_voter = True"),
+        (f"{_REPLICATION}update_peers", "peer.is_voter = member.is_voter", "peer.is_voter = True"),
         seeds=300,
     ),
     bug(
@@ -411,7 +411,7 @@ MEMBERSHIP: Final[list[Bug]] = [
     bug(
         "membership-when-committed",
         "a membership counts on commit instead of as soon as it is in the log",
-        (f"{_STATE}take_membership", "self.log.membership", "self.log.committed_membership()"),
+        (f"{_STATE}adopt_membership", "self.log.membership", "self.log.committed_membership()"),
         seeds=10,
     ),
     bug(
@@ -449,14 +449,14 @@ LONG_MESSAGES: Final[list[Bug]] = [
     bug(
         "coming-bytes-unheard",
         "a follower calls for an election in the middle of its leader's message",
-        (f"{_REPLICATION}hear_part", "raft.election_elapsed = 0", "pass"),
+        (f"{_REPLICATION}on_partial_message", "raft.election_elapsed = 0", "pass"),
         seeds=40,
     ),
     bug(
         "bytes-renew-lease",
         "bytes that leave for a peer count as its answer to a heartbeat",
         (
-            f"{_REPLICATION}hear_part",
+            f"{_REPLICATION}on_partial_message",
             "peer.heard_tick = raft.ticks",
             "peer.heard_tick, peer.answered_ms = raft.ticks, raft.steady_ms",
         ),

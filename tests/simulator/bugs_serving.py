@@ -196,7 +196,7 @@ ANSWERS: Final[list[Bug]] = [
     bug(
         "removed-without-a-word",
         "a removed node never hears what became of the last commands it had sent",
-        ("core.change:_tell_who_left", "replication.part_from(raft, peer)", "pass"),
+        ("core.change:_notify_removed", "replication.part_from(raft, peer)", "pass"),
         seeds=300,
     ),
     bug(
