@@ -43,5 +43,5 @@ def test_an_older_release_is_told_that_it_lacks_what_the_log_holds() -> None:
     member = SimpleNamespace(cluster=7, is_leader=True, is_agreed=True, membership={})
     args: dict[str, object] = {"cluster": 7, "nid": "4", "addr": "127.0.0.1:4", "incarnation": 9}
 
-    with pytest.raises(MembershipError, match="release of node 4 does not know: install"):
+    with pytest.raises(MembershipError, match="release of node 4 lacks: install"):
         asyncio.run(Control(cast(Any, member)).from_peer("JOIN", args))

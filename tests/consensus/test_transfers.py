@@ -483,7 +483,7 @@ def test_a_file_that_gets_shorter_ends_its_transfer(tmp_path: Path) -> None:
         await until(lambda: pair.ends)
         assert pair.ends == [False]
         (*_, (_, text)) = [call.args for call in pair.sender._host.log.call_args_list]
-        assert f"{file.path} has only 6000 bytes any more" in text
+        assert f"{file.path} has shrunk to 6000 bytes" in text
         assert pair.damaged == [file.path]
 
     run(tmp_path, test)

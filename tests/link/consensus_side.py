@@ -25,6 +25,7 @@ from pyraft_fast.consensus.identity import Identity
 from pyraft_fast.consensus.node import Node
 from pyraft_fast.consensus.parent import ParentPipe
 from pyraft_fast.consensus.publish import LAZY_SECONDS, Publisher
+from pyraft_fast.consensus.readiness import PeerReadiness
 from pyraft_fast.consensus.resending import Resending
 from pyraft_fast.consensus.serving_side import Intake
 from pyraft_fast.consensus.snapshots import Offer, SnapshotFile
@@ -171,8 +172,9 @@ class Chief(Driver):
         self._links = links
         self.snapshot, self._damaged = snapshot, ""
         self.heard = {}
+        self.readiness = PeerReadiness({})
         self.intake = Intake(process.slot_taken, self._me.incarnation, self.propose)
-        self._turn_due = self._is_refused = self._is_out_untold = False
+        self._turn_due = self._is_refused = self._is_removal_unreported = False
         self._soft = self._told = None
         self._waiters = []
         self._resending = Resending(rules, links, process.parent, loop)
