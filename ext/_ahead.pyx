@@ -1,12 +1,11 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
-"""Keys looked up ahead of the handlers, which then find them in the caches.
+"""Prefetch keys before their handlers run, so that the handlers find them in the CPU cache.
 
-In a large keyspace a look-up waits for memory four times in a row; that is most of what a short
-handler costs. Look-ups side by side wait once for all (`dict_ahead.h`). What is found is looked
-at, and nothing of it kept.
+In a large keyspace, a lookup has four cache misses in a row, which is most of the cost of a short
+handler. Interleaved lookups overlap those misses (`dict_ahead.h`). The results are discarded.
 
-Where the layout of dicts is not known, ordinary look-ups follow each other closely: the processor
-runs ahead into the next ones, though less far.
+If the dict layout is unknown, we do ordinary lookups back to back. The processor then overlaps them
+by itself, though less well.
 """
 
 from cpython.dict cimport PyDict_GetItemWithError, PyDict_Size
@@ -27,25 +26,25 @@ cdef extern from "dict_ahead.h":
 
 cdef enum:
     WARM_MIN = 3  # fewer are not worth it
-    FIELDS_MIN = 512  # of a hash; the caches hold smaller ones anyway
+    FIELDS_MIN = 512  # smaller hashes fit in the cache anyway
 
 
-cdef struct Sought:  # by the next commands; all is borrowed from them and from the data
+cdef struct Sought:  # what the next commands will look up; all references are borrowed
     int count
-    PyObject* keys[WARM_MAX]  # exact str, whose hashes are made
+    PyObject* keys[WARM_MAX]  # exact str, already hashed
     PyObject* fields[WARM_MAX]  # exact str; NULL where a command names no field of a hash
-    PyObject* found[WARM_MAX]  # what the keys stand for; NULL: nothing, or not known
+    PyObject* found[WARM_MAX]  # their values, or NULL if missing or unknown
 
 
 AT_ONCE_MAX = WARM_MAX  # keys that are looked up side by side
-cdef Py_ssize_t _warmth = 0  # where the loads below end, so that no compiler leaves them out
+cdef Py_ssize_t _warmth = 0  # a sink that keeps the compiler from removing the loads below
 cdef bint _layout_holds = False  # set below, once
 
 
 cdef int find(data, Sought* sought, bint replaced) except -1:
-    """Bring keys, and what they stand for, near; `replaced`: values may be freed, too.
+    """Prefetch keys and their values, and then the fields of large hashes.
 
-    Then the same for fields of large hashes.
+    With `replaced`, also prefetch what freeing the values will touch.
     """
     cdef int done = 0
     if sought.count < WARM_MIN or not isinstance(data, dict):
@@ -72,7 +71,7 @@ cdef int look_up(dict data, const Sought* sought) except -1:
             value = PyDict_GetItemWithError(data, <object> sought.keys[position])
             if value != NULL:
                 sum += refs_of(value)
-    except Exception:  # of another key's __eq__: the handler will meet it, too
+    except Exception:  # from another key's __eq__; the handler will get it, too
         pass
     _warmth += sum
     return 0
@@ -85,7 +84,7 @@ cdef bint is_large_hash(PyObject* value, PyObject* field) noexcept:
 
 
 cdef int find_fields(const Sought* sought, int done, bint replaced) except -1:
-    """Bring near what the commands from `done` on want of one hash; returns how far they do."""
+    """Prefetch fields for the commands from `done` on that share a hash; return their end."""
     cdef Sought fields
     cdef PyObject* of = sought.found[done]
     fields.count = 0
@@ -112,7 +111,7 @@ cdef int seek(words, Sought* sought) except -1:
 
 
 cdef PyObject* text_of(words, Py_ssize_t place) noexcept:
-    """A word, if it is a str with nobody's own __hash__."""
+    """The word at `place` if it is an exact str, whose hashing runs no user code; else NULL."""
     cdef PyObject* word
     if type(words) is list and place < PyList_GET_SIZE(words):
         word = PyList_GET_ITEM(words, place)
@@ -122,7 +121,7 @@ cdef PyObject* text_of(words, Py_ssize_t place) noexcept:
 
 
 cdef bint is_for_hashes(words) noexcept:
-    """By the name, as Redis gives them; others' data are not to be touched for nothing."""
+    """Whether the name starts with H, like Redis' hash commands. Others have no field."""
     cdef PyObject* name = text_of(words, 0)
     return name != NULL and PyUnicode_GET_LENGTH(<object> name) and (
         <int> PyUnicode_READ_CHAR(<object> name, 0) in (c"h", c"H")
@@ -130,7 +129,7 @@ cdef bint is_for_hashes(words) noexcept:
 
 
 cpdef Py_ssize_t warm_reads(data, reads) except -1:
-    """Look ahead in a queue of (group, row, words); returns how far."""
+    """Prefetch for a queue of (group, row, words), and return how many reads were covered."""
     cdef Sought sought
     cdef Py_ssize_t position, end = min(WARM_MAX, <Py_ssize_t> len(reads))
     cdef tuple read
@@ -145,7 +144,7 @@ cpdef Py_ssize_t warm_reads(data, reads) except -1:
 
 
 cpdef warm_entry(data, list commands):
-    """Look ahead in (offset, words) of an entry, AT_ONCE_MAX of them at most."""
+    """Prefetch for up to AT_ONCE_MAX (offset, words) commands of an entry."""
     cdef Sought sought
     cdef Py_ssize_t position
     cdef tuple command
@@ -157,15 +156,14 @@ cpdef warm_entry(data, list commands):
 
 
 def find_ahead(dict data not None, list texts not None):
-    """What the texts, exact str and at most 16 of them, stand for in `data`, in a list.
+    """Return the values in `data` of up to 16 exact str keys. Raises ValueError for other keys.
 
-    Going by hashes alone, it may take b"k" for "k". None where nothing was found, which may be a
-    miss. Raises ValueError for other texts than these.
+    Only hashes are compared, so b"k" may be mistaken for "k". None means missing or not found.
     """
     cdef PyObject* keys[WARM_MAX]
     cdef PyObject* found[WARM_MAX]
     cdef int position, count = <int> min(len(texts), WARM_MAX + 1)
-    cdef list values = [None] * count  # before: making it may run somebody's finalizer
+    cdef list values = [None] * count  # first, since allocating may run a finalizer
     if count > WARM_MAX:
         raise ValueError(f"more than {WARM_MAX} keys")
     for position in range(count):
@@ -182,7 +180,7 @@ def find_ahead(dict data not None, list texts not None):
 
 
 cdef bint check_layout() except -1:
-    """Whether dicts are laid out as dict_ahead.h says: what is found there is what they hold."""
+    """Test the layout in dict_ahead.h by comparing its results with real lookups."""
     cdef Py_ssize_t keys = 0, hits = 0
     if not (DICT_AHEAD and dict_layout_check()):
         return False
@@ -198,8 +196,8 @@ cdef bint check_layout() except -1:
                     if value is not data.get(text):
                         return False
             keys += len(texts)
-    return 4 * hits > 3 * keys  # some collide more often than is tried
+    return 4 * hits > 3 * keys  # some keys need more probes than we try
 
 
-layout_holds = check_layout()  # of dicts: keys are found ahead of the handlers, not looked up
+layout_holds = check_layout()  # whether the fast path is used
 _layout_holds = layout_holds

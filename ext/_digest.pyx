@@ -1,19 +1,21 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False, binding=False
-"""What a handler changed, in 64 bits: the keyspace that notes touched keys, and value digests.
+"""The keyspace that tracks what handlers touch, and 64-bit digests of their changes.
 
-A `Keyspace` is the dict that handlers see. While its `Notes` are on it writes down the keys that
-are set or removed, and of the containers that are fetched what they were, since a handler may
-change them in place. `Notes.end` makes one word of it: the handler's name and each changed key with
-its new value and deadline. While they are shut, for a handler that reads, nothing may be set or
-removed at all. While they keep, for a program's handler that writes, nothing may be set that no
-snapshot could bring back. A container that was fetched and is as it was does not count: nodes may
-look at keys in different orders and still do the same. Nor does what a handler answers: a reply
-may tell which node gave it, and is nobody's data.
+A `Keyspace` is the dict that handlers see. Its `Notes` have three modes:
 
-It decides what counts as the same result. It refuses to know entries, nodes and what follows
-from a difference. Invariants: equal changes give equal words in every process; noting never
-changes data, never raises and is bounded; `Keyspace` is a dict for everybody else, and nobody finds
-out which values lie packed in it (`_digest_packed.pxi`).
+- `on`: record the keys that are set or removed, and a digest of each fetched container, which the
+  handler may change in place. `Notes.end` folds the handler's name and every changed key, value and
+  deadline into one word.
+- `shut`, for read handlers: refuse to set or remove anything.
+- `keeps`, for a program's write handlers: refuse values that a snapshot could not restore.
+
+A container that was fetched but not changed does not count, because nodes may read keys in
+different orders with the same effect. Replies do not count either: they are not data, and may name
+the node. This module only defines when two results are equal; others act on a difference.
+
+Equal changes give equal digests in every process. Tracking is bounded, never raises and never
+changes data. To all other code a `Keyspace` is a dict, and packed values are invisible
+(`_digest_packed.pxi`).
 """
 
 from collections import deque
@@ -59,11 +61,11 @@ ctypedef unsigned long long u64
 include "_digest_value.pxi"
 
 cdef enum:
-    KEYS_MAX = 1024  # noted in one command; past it the command counts by its name
-    SCAN_MAX = 4096  # keys looked through when all values are handed out at once
-    LOOK_EVERY = 16  # runs of a handler that reads, of which one is looked at
+    KEYS_MAX = 1024  # tracked per command; beyond this, only the command's name counts
+    SCAN_MAX = 4096  # keys scanned when a handler asks for all values
+    LOOK_EVERY = 16  # one in this many runs of a read handler is checked
     SHOWN_MAX = 128  # characters of a key in an error
-    COOLED_AT_ONCE = 2  # collections that are looked at when one comes in
+    COOLED_AT_ONCE = 2  # collections considered for packing per newly unpacked one
 
 cdef object _nothing = object()
 
@@ -79,16 +81,15 @@ include "_digest_writing.pxi"
 
 @cython.final
 cdef class Notes:
-    """The keys one command touches. Off until `begin`, off again after `end`.
+    """Tracks the keys that one command touches, between `begin` and `end`.
 
-    Only what the thread of its handler does counts: others may look at the data meanwhile, where
-    the handler gives the interpreter away.
+    Only the handler's thread counts. Other threads may read the data while it releases the GIL.
     """
 
     cdef readonly bint on
-    cdef public bint is_behind  # there are more due keys than went with the last entry
+    cdef public bint is_behind  # more keys have expired than the last entry removed
     cdef public bint digests_bytes  # a str counts by its UTF-8 form, which needs no unpacking
-    cdef bint keeps  # a program's handler writes: `stored` is told
+    cdef bint keeps  # a program's write handler is running, so `stored` checks its values
     cdef Stored stored
     cdef bint shut
     cdef unsigned long thread
@@ -96,12 +97,12 @@ cdef class Notes:
     cdef bint cleared
     cdef dict written
     cdef dict fetched
-    cdef list log  # names and digests of noted handlers, in turn
-    cdef dict asked  # keys that somebody waits for; None while nobody does
+    cdef list log  # alternating names and digests of tracked handlers
+    cdef dict asked  # keys that clients are blocked on, or None
     cdef dict hits  # those of them that were touched, in order
-    cdef dict watched  # keys of which every change is told to `watcher`; None while there are none
+    cdef dict watched  # keys whose changes are reported to `watcher`, or None
     cdef object watcher
-    cdef dict seen  # every key that is touched; None while nobody asks for all
+    cdef dict seen  # every touched key, or None unless `see` was called
     cdef bint sees_fetched
     cdef bint saw_all
 
@@ -114,51 +115,52 @@ cdef class Notes:
         self.hits = {}
 
     def ask(self, dict asked, /):
-        """From now on note which of these keys this thread touches; None ends it.
+        """Track which of these keys this thread touches. None stops the tracking.
 
-        A container that was fetched counts: its handler may change it in place.
+        Fetching a container counts, since the handler may change it in place.
         """
         self.asked = asked
         self.thread = PyThread_get_thread_ident()
 
     def take_hits(self, /):
-        """The keys asked for that were touched since the last time."""
+        """Return and reset the awaited keys that were touched."""
         hits, self.hits = self.hits, {}
         return list(hits)
 
     cpdef bint asks(self):
-        """Whether somebody waits for a key."""
+        """Whether any client is blocked on a key."""
         return self.asked is not None and PyDict_Size(self.asked) > 0
 
     def touch(self, key, /):
-        """Something changed that is no key of the data, but which callers may wait for."""
+        """Signal a change to something that is not a key but that callers can wait for."""
         if self.asked is not None and key in self.asked:
             PyDict_SetItem(self.hits, key, None)
 
     def see(self, bint changes_in_place, /):
-        """From now on note every key that this thread sets or removes.
+        """Start recording every key that this thread sets or removes.
 
-        And those of containers that it fetches, if it may change them in place.
+        With `changes_in_place`, also record the containers that it fetches.
         """
         self.seen, self.sees_fetched, self.saw_all = {}, changes_in_place, False
         self.thread = PyThread_get_thread_ident()
 
     def take_seen(self, /):
-        """End that; the keys in order, or None where it may be any."""
+        """Stop recording. Returns the keys in order, or None if any key may have changed."""
         seen, self.seen = self.seen, None
         return None if self.saw_all else list(seen)
 
     def watch(self, dict watched, watcher, /):
-        """From now on call `watcher.touched(key)` for each of these keys that is set or removed.
+        """Report accesses to these keys to `watcher`.
 
-        And `watcher.fetched(key, value)` where a value is handed out that may change in place, and
-        `watcher.put_back(key, value)` where what lies there is set.
+        - `touched(key)`: the key is set or removed.
+        - `fetched(key, value)`: a mutable value is handed out.
+        - `put_back(key, value)`: the key is set to the object it already holds.
         """
         self.watched, self.watcher = watched, watcher
         self.thread = PyThread_get_thread_ident()
 
     def begin(self, /):
-        """From now on note what is touched."""
+        """Start tracking a command."""
         self.over = self.cleared = False
         PyDict_Clear(self.written)
         PyDict_Clear(self.fetched)
@@ -183,9 +185,9 @@ cdef class Notes:
         return mixed(mixed(IS_COMMAND, checked(name)), total)
 
     def touched(self, Keyspace data, /):
-        """The keys that were changed since `begin`, and others whose container was fetched.
+        """The keys changed since `begin`, and those whose containers were only fetched.
 
-        None where that is more than is noted.
+        Returns None if there were too many to track.
         """
         if self.over or self.cleared:
             return None
@@ -195,12 +197,12 @@ cdef class Notes:
         return changed, others
 
     def take(self, /):
-        """[name, digest, name, digest, ...] of the handlers that ran as `Noted` since the last."""
+        """Return and reset [name, digest, name, digest, ...] of the `Noted` handlers."""
         log, self.log = self.log, []
         return log
 
     cdef int lock(self, bint looks) except -1:
-        """From now on refuse what would change; with `looks` note what is fetched."""
+        """Start refusing changes. With `looks`, also track fetched containers."""
         if looks:
             self.begin()
         self.thread = PyThread_get_thread_ident()
@@ -219,7 +221,7 @@ cdef class Notes:
         return self.keeps and self.thread == PyThread_get_thread_ident()
 
     cdef inline bint is_alone(self) noexcept:
-        """Whether nobody but the handler itself wants to know what it touches."""
+        """Whether no digest, watch or blocked client needs to know what is touched."""
         return not self.on and self.watched is None and self.seen is None and not self.asks()
 
     cdef inline bint refusing(self) noexcept:
@@ -227,7 +229,7 @@ cdef class Notes:
         return self.shut and self.thread == PyThread_get_thread_ident()
 
     cdef object unlock(self, Keyspace data):
-        """End that; returns a fetched key that is not what it was then, or `_nothing`."""
+        """Stop refusing changes. Returns a key that was changed in place, or `_nothing`."""
         cdef u64 now
         cdef bint looked = self.on
         changed = _nothing
@@ -241,13 +243,13 @@ cdef class Notes:
         return changed
 
     cdef int hit(self, object key) except -1:
-        """Note a touched key that somebody waits for. Whether that is all there is to note."""
+        """Record a touched key for blocked clients. Returns whether digests are off."""
         if self.asked is not None and key in self.asked:
             PyDict_SetItem(self.hits, key, None)
         return not self.on
 
     cdef void clear(self) noexcept:
-        """All keys are gone, which says what became of those that were noted."""
+        """Record that all keys are gone, which supersedes the tracked changes."""
         self.cleared = self.saw_all = True
         PyDict_Clear(self.written)
         PyDict_Clear(self.fetched)
@@ -264,7 +266,7 @@ cdef class Notes:
         return 0
 
     cdef int exchange(self, Keyspace mine, Keyspace others) except -1:
-        """All keys are about to go, and others to come."""
+        """Record that all keys are about to be replaced."""
         if self.noting():
             self.clearing(mine)
             self.clearing(others)
@@ -272,7 +274,7 @@ cdef class Notes:
         return 0
 
     cdef int write(self, object key, object same=_nothing) except -1:
-        """A key is set or removed; `same` is what lay there and is set again."""
+        """Record that a key is set or removed. `same` is its old value, if that is set again."""
         if self.watched is not None and key in self.watched:
             if same is _nothing:
                 self.watcher.touched(key)
@@ -312,7 +314,7 @@ cdef class Notes:
 
     cdef int fetch_all(self, Keyspace data) except -1:
         if self.asked is not None:
-            self.hits.update(dict.fromkeys(self.asked))  # whatever it is, those who wait look again
+            self.hits.update(dict.fromkeys(self.asked))  # wake every blocked client
         self.saw_all = self.saw_all or self.sees_fetched
         if self.watched is not None:
             for key in list(self.watched):
@@ -337,7 +339,7 @@ cdef str shown(object key):
 
 
 cdef u64 state(object key, Keyspace data, Keyspace deadlines) except? 0:
-    """What a key is now: its value, or its absence, and its deadline."""
+    """The digest of a key's current value, or its absence, and its deadline."""
     cdef PyObject* found = PyDict_GetItemWithError(deadlines, key)
     cdef u64 due = 2 if found is NULL else checked(<object>found)
     found = PyDict_GetItemWithError(data, key)
@@ -347,17 +349,17 @@ cdef u64 state(object key, Keyspace data, Keyspace deadlines) except? 0:
 
 
 cdef class Keyspace(Growing):
-    """A dict that notes which keys are touched while its `Notes` are on.
+    """A dict that reports touched keys to its `Notes`.
 
-    Where `pack` says so, it packs wide texts, and collections that nobody asked for lately. Who
-    fetches one gets what was set, as of any dict. What really lies there is shown by `dict`'s own
-    methods alone, called by name, as `dict.get(keyspace, key)`, and by the `get` of mypyc.
+    After `pack`, it stores wide strings and rarely used collections in packed form, and unpacks
+    them on access. The packed form is visible only through explicit calls such as
+    `dict.get(keyspace, key)`, and through `get` in code compiled by mypyc.
     """
 
     cdef Notes notes
     cdef Keyspace lives  # deadlines of its keys, if it has some
-    cdef readonly Py_ssize_t warm_max  # collections that are not packed; -1: nothing is
-    cdef object warm  # their keys, the one that came last at the end
+    cdef readonly Py_ssize_t warm_max  # how many collections stay unpacked; -1 disables packing
+    cdef object warm  # their keys, oldest first
 
     def __cinit__(self, Notes notes=None, /):
         self.notes = Notes() if notes is None else notes
@@ -365,10 +367,10 @@ cdef class Keyspace(Growing):
         self.warm = deque()
 
     def __init__(self, Notes notes=None, /):
-        """Two keyspaces with the same notes are noted together."""
+        """Keyspaces that share `notes` are tracked together."""
 
     def live_by(self, Keyspace deadlines, /):
-        """From now on a deadline goes with its value, where a program's handler writes."""
+        """Drop a key's deadline whenever a program's handler replaces or removes its value."""
         self.lives = deadlines
 
     cdef int end_life(self, object key) except -1:
@@ -379,18 +381,18 @@ cdef class Keyspace(Growing):
     # Packed values
 
     def pack(self, Py_ssize_t warm_max, /):
-        """From now on pack collections, but for so many that were set or fetched last."""
+        """Start packing collections, except for the `warm_max` most recently set or fetched."""
         self.warm_max = warm_max
 
     def load(self, key, int code, plain, /):
-        """Set a key to what a snapshot has of a small collection; False: thaw it, and set that."""
+        """Store a small collection from a snapshot in packed form. If False, thaw and set it."""
         packed = None if self.warm_max < 0 else packed_plain(code, plain)
         if packed is not None:
             self.put(key, packed)
         return packed is not None
 
     cdef int place(self, object key, object value) except -1:
-        """Set a key, past the notes."""
+        """Set a key without tracking it."""
         if self.warm_max < 0 or is_narrow(<PyObject*> value):
             return self.put(key, value)
         if Py_TYPE(value) == &PyUnicode_Type:
@@ -399,7 +401,7 @@ cdef class Keyspace(Growing):
         return self.came(key)
 
     cdef int came(self, object key) except -1:
-        """A collection lies there that is not packed. One that came long ago makes room for it."""
+        """Register an unpacked collection, and pack old ones if there are too many."""
         cdef int looks = COOLED_AT_ONCE
         self.warm.append(key)
         while looks > 0 and len(self.warm) > self.warm_max:
@@ -408,21 +410,21 @@ cdef class Keyspace(Growing):
         return 0
 
     cdef int cool(self, object key) except -1:
-        """Pack what lies there, or look again later if somebody holds it."""
+        """Pack the value at `key`, or requeue it if something else refers to it."""
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL or is_fixed(found) or is_packed(found):
             return 0
         if refs_of(found) > 1:
             self.warm.append(key)
             return 0
-        value = <object> found  # held: to make something may run anybody's finalizer
+        value = <object> found  # hold it, since allocating may run a finalizer
         packed = packed_alone(value)
         if packed is None or refs_of(found) > 2 or PyDict_GetItemWithError(self, key) != found:
             return 0
         return self.put(key, packed)
 
     def cool_some(self, Py_ssize_t looks, /):
-        """Pack some of the collections that are too many; whether it is worth to go on."""
+        """Pack up to `looks` surplus collections. Returns whether another call is worthwhile."""
         cdef Py_ssize_t before = len(self.warm)
         while looks > 0 and len(self.warm) > self.warm_max >= 0:
             self.cool(self.warm.popleft())
@@ -430,9 +432,9 @@ cdef class Keyspace(Growing):
         return before > len(self.warm) > self.warm_max
 
     cdef object warmed(self, object key, object packed):
-        """What lies packed under a key. A collection is not packed from now on."""
+        """Unpack the value at `key`. A collection then stays unpacked."""
         cdef PyObject* found
-        kept = packed  # so that nothing else can lie there at its address
+        kept = packed  # keeps its address from being reused
         value = thawed(kept)
         if type(value) is str or type(value) is bytes:
             return value
@@ -440,29 +442,29 @@ cdef class Keyspace(Growing):
         if found is not <PyObject*> kept:  # another thread was here
             return value if found is NULL else self.live(key)
         if PyUnicode_Check(key) and type(key) is not str:
-            key = str.__str__(key)  # any other key may give a dict another table
+            key = str.__str__(key)  # a str subclass could make the dict rebuild its table
         self.put(key, value)
         self.came(key)
         return value
 
     cdef inline object held(self, object key, PyObject* found):
-        """What was found under a key, as it was set."""
+        """The value `found` at `key`, unpacked if necessary."""
         return self.warmed(key, <object> found) if is_packed(found) else <object> found
 
     cpdef object live(self, object key):
-        """What lies under a key, or None; past the notes."""
+        """The value at `key`, or None, without tracking."""
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         return None if found is NULL else self.held(key, found)
 
     cpdef object look(self, object key):
-        """The same for who changes nothing in it: it may be a copy."""
+        """Like `live`, for reading only: the result may be a copy."""
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             return None
         return thawed(<object> found) if is_packed(found) else <object> found
 
     def pairs(self, /):
-        """All keys with their values, for who changes nothing in these."""
+        """All keys and values, for reading only."""
         return [
             (key, thawed(value) if is_packed(<PyObject*> value) else value)
             for key, value in dict.items(self)
@@ -493,10 +495,10 @@ cdef class Keyspace(Growing):
             self.notes.write(key)
         return True
 
-    # As of any dict
+    # The dict interface
 
     def __iter__(self):
-        """Over the keys. With an own `__iter__`, `dict(keyspace)` asks for each value."""
+        """Iterate over the keys. Overriding this makes `dict(keyspace)` use `__getitem__`."""
         return dict.__iter__(self)
 
     def __eq__(self, other, /):
@@ -511,7 +513,7 @@ cdef class Keyspace(Growing):
         return repr(dict(self.pairs()))
 
     def keep(self, key, value, /):
-        """Set a key to a value that lives as long as the one before."""
+        """Set a key and keep its deadline."""
         if self.notes.refusing():
             refuse(key)
         self.place(key, value)
@@ -522,7 +524,7 @@ cdef class Keyspace(Growing):
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             raise KeyError(key)
-        if is_narrow(found):  # nobody can change it
+        if is_narrow(found):  # immutable
             return <object> found
         value = self.held(key, found)
         if self.notes.noting():
@@ -534,7 +536,7 @@ cdef class Keyspace(Growing):
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             return default
-        if is_narrow(found):  # nobody can change it
+        if is_narrow(found):  # immutable
             return <object> found
         value = self.held(key, found)
         if self.notes.noting():
@@ -542,9 +544,9 @@ cdef class Keyspace(Growing):
         return value
 
     def lend(self, key, bint is_digested, /):
-        """As `get`, for our own handlers that may change a container in place.
+        """Like `get`, for built-in handlers that may change a container in place.
 
-        mypyc compiles `get` to that of any dict, which notes nothing.
+        mypyc compiles `get` to a plain dict lookup, which would bypass the tracking.
         """
         cdef bint on = self.notes.on
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
@@ -577,7 +579,7 @@ cdef class Keyspace(Growing):
         found = PyDict_GetItemWithError(self, key)
         same = value if found == <PyObject*> value else _nothing
         if notes.keeps and (same is _nothing or is_fixed(found)):
-            self.end_life(key)  # else it is what lay there, changed in place
+            self.end_life(key)  # unless it is the same container, changed in place
         self.place(key, value)
         notes.write(key, same)
 
@@ -612,7 +614,7 @@ cdef class Keyspace(Growing):
         """As `dict.popitem`."""
         if self.notes.refusing():
             refuse("popitem")
-        self.stay()  # its place may be taken again
+        self.stay()  # the entry's position may be reused
         item = dict.popitem(self)
         if is_packed(<PyObject*> item[1]):
             item = item[0], thawed(item[1])
@@ -667,7 +669,7 @@ cdef class Keyspace(Growing):
             self.notes.clear()
 
     def exchange(self, Keyspace other not None, /):
-        """Give another keyspace all keys and take its own, at once, however many there are."""
+        """Swap contents with another keyspace, in constant time."""
         if self.notes.refusing() or other.notes.refusing():
             refuse("exchange")
         self.notes.exchange(self, other)
@@ -699,19 +701,19 @@ cdef class Keyspace(Growing):
 
 
 cpdef object lying(data, key):
-    """What lies under a key of a keyspace, or None; past the notes."""
+    """The value at `key` in a keyspace, or None, without tracking."""
     return (<Keyspace?> data).live(key)
 
 
 cpdef bint asked(notes) except -1:
-    """Whether somebody waits for a key."""
+    """Whether any client is blocked on a key."""
     cdef dict asked = (<Notes?> notes).asked
     return asked is not None and PyDict_Size(asked) > 0
 
 
 @cython.final
 cdef class Noted:
-    """A row of the handler table whose runs are noted: stands in for it where the log applies."""
+    """Wraps a row of the handler table, to digest its runs while the log is applied."""
 
     cdef readonly str name
     cdef readonly object failure
@@ -731,7 +733,7 @@ cdef class Noted:
         self.deadlines = deadlines
 
     def function(self, node, words, /):
-        """Run the handler; what it changed counts, also where it raises in the end."""
+        """Run the handler. Its changes are digested even if it raises."""
         self.notes.begin()
         try:
             return self.run(node, words)
@@ -743,10 +745,10 @@ cdef class Noted:
 
 @cython.final
 cdef class Reading:
-    """A handler that reads and may not change data: stands in for its function.
+    """Wraps a read handler, and keeps it from changing data.
 
-    What it would set or remove is refused. What it changes in place, in a list or dict that it
-    fetched, shows afterwards, when one of its runs is looked at: the first and every 16th.
+    Setting or removing a key is refused. In-place changes to a fetched list or dict are detected
+    afterwards, in the first run and then in every 16th.
     """
 
     cdef object run
@@ -761,7 +763,7 @@ cdef class Reading:
         self.runs = 0
 
     def __call__(self, node, words, /):
-        """Run the handler. Raises RuntimeError where it changed something."""
+        """Run the handler. Raises RuntimeError if it changed anything."""
         cdef Notes notes = self.notes
         if notes.on or notes.shut:  # inside another handler
             return self.run(node, words)

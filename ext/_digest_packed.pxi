@@ -1,16 +1,15 @@
-# Values that lie packed in the data: wide texts, and collections that nobody asked for lately.
-# Included by _digest.pyx.
+# Packed storage of wide strings and rarely used collections. Included by _digest.pyx.
 #
-# A packed value is what a snapshot has of it (`_entry.packed`), so it must come back from there as
-# it is: types are compared exactly, and whoever holds a part of it keeps it from being packed.
+# A packed value is in snapshot encoding (`_entry.packed`), so it must survive that round trip.
+# Types are therefore compared exactly, and an outside reference to any part prevents packing.
 
 cdef enum:
-    WIDE_HEAD_BYTES = 53  # that a text has more than a packed value
-    PACKED_COST_MAX = 16384  # of a collection: it takes some microseconds to pack that much
-    ELEMENT_COST = 16  # of an element, beside its characters
-    NESTED_PACKED_MAX = 8  # containers inside each other
-    LONG_MIN = 512  # elements of a list whose middle is packed instead
-    LONG_MAX = 65536  # the same: it takes some milliseconds
+    WIDE_HEAD_BYTES = 53  # how much larger a str's header is than a packed value's
+    PACKED_COST_MAX = 16384  # per collection; packing this much takes some microseconds
+    ELEMENT_COST = 16  # per element, in addition to its characters
+    NESTED_PACKED_MAX = 8  # depth of nested containers
+    LONG_MIN = 512  # from this length on, only the middle of a list is packed
+    LONG_MAX = 65536  # up to this length, which takes some milliseconds
 
 cdef object _pack = _entry.packed
 cdef object _unpack = _entry.unpacked
@@ -21,20 +20,20 @@ cdef dict _kinds = {}  # types of ours by type code
 
 
 def pack_as(kind, int code, /):
-    """Let values of exactly this type be packed, under the code that snapshots have for it."""
+    """Allow values of exactly this type to be packed, under their snapshot type code."""
     _codes[kind] = code
     if kind in _forms:
         _kinds[code] = kind
 
 
 def know_long(kind, /):
-    """Let long lists become this one, whose middle lies packed."""
+    """Register the type for long lists, whose middle is packed."""
     global _long_kind
     _long_kind = kind
 
 
 def packed_list(list items not None, /):
-    """Some elements of a long list as one packed value; the list if they would not come back."""
+    """Pack a block of a long list. Returns the list itself if it would not round-trip."""
     cdef Py_ssize_t cost = PACKED_COST_MAX
     return _pack(0, items) if all_last(<PyObject*> items, NESTED_PACKED_MAX, &cost) else items
 
@@ -44,14 +43,14 @@ cdef inline bint is_packed(PyObject* value) noexcept:
 
 
 cdef inline bint is_narrow(PyObject* value) noexcept:
-    """Whether a value is neither a collection nor a wide text: it stays as it is."""
+    """Whether a value is never packed, being neither a collection nor a wide string."""
     if kind_of(value) == &PyUnicode_Type:
         return PyUnicode_KIND(<object> value) == 1
     return is_fixed(value)
 
 
 cdef object thawed(object packed):
-    """A new value, as it was before it was packed."""
+    """Unpack a value into a new object."""
     kept = packed  # the data may drop it: Python 3.10 and 3.11 collect garbage while it is read
     code, plain = _unpack(kept)
     kind = _kinds.get(code)
@@ -73,7 +72,7 @@ cdef object thawed(object packed):
 
 
 cdef object packed_plain(int code, object plain):
-    """The packed form of what a snapshot has of a value; None where it is better thawed."""
+    """Pack a value from its snapshot form. Returns None if it should be thawed instead."""
     cdef Py_ssize_t cost = PACKED_COST_MAX, at
     kind = _kinds.get(code)
     if type(plain) is not (dict if code == _codes[dict] else list):
@@ -106,7 +105,7 @@ cdef object packed_text(object text):
 
 
 cdef object packed_alone(object value):
-    """The packed form of a collection that only the data hold; None if it has none."""
+    """Pack a collection that only the keyspace refers to. Returns None if that is impossible."""
     cdef Py_ssize_t cost = PACKED_COST_MAX
     kind = type(value)
     code = _codes.get(kind)
@@ -125,7 +124,7 @@ cdef object packed_alone(object value):
 
 
 cdef list plain_of(object value, int form):
-    """What snapshots have of a value of ours; None where somebody holds a part of it."""
+    """The snapshot form of one of our types, or None if a part of it is referenced elsewhere."""
     if form == FORM_RUN:
         return list(value)
     if form == FORM_ITEMS:
@@ -135,13 +134,13 @@ cdef list plain_of(object value, int form):
     if refs_of(<PyObject*> scores) != 2 or refs_of(<PyObject*> entries) != 2:
         return None
     for score in (<dict> scores).values():
-        if type(score) is not float:  # as only a program's handler may leave it
+        if type(score) is not float:  # only a program's handler can cause this
             return None
     return entries.flat(0, len(scores))
 
 
 cdef bint is_lasting(PyObject* value, int depth, Py_ssize_t* cost) except -1:
-    """Whether a value comes back from its bytes as it is, with all that it holds."""
+    """Whether a value and its contents survive packing, within the `cost` budget."""
     cdef PyTypeObject* kind = kind_of(value)
     cost[0] -= ELEMENT_COST
     if kind == &PyUnicode_Type:
@@ -156,7 +155,7 @@ cdef bint is_lasting(PyObject* value, int depth, Py_ssize_t* cost) except -1:
 
 
 cdef bint all_last(PyObject* held, int depth, Py_ssize_t* cost) except -1:
-    """The same of all that a dict or list holds."""
+    """Whether all contents of a dict or list survive packing."""
     cdef PyObject* key
     cdef PyObject* item
     cdef PyTypeObject* kind
@@ -176,10 +175,10 @@ cdef bint all_last(PyObject* held, int depth, Py_ssize_t* cost) except -1:
 
 
 cdef int traverse(PyObject* data, visitproc visit, void* arg) except -1:
-    """What Python's garbage collector is shown of a keyspace: all but the values.
+    """Show the garbage collector everything in a keyspace except its entries.
 
-    None of them refers to the data, so no cycle goes through them. A full collection need not walk
-    millions of keys then.
+    No value refers back to the keyspace, so no cycle runs through them. This saves a full
+    collection from walking millions of keys.
     """
     cdef Keyspace shown = <Keyspace> data
     cdef PyObject** parts = [
@@ -194,7 +193,7 @@ cdef int traverse(PyObject* data, visitproc visit, void* arg) except -1:
 
 
 class LiveItems(ItemsView):
-    """As `dict.items` of a keyspace, whose values may lie packed."""
+    """The items view of a keyspace, which unpacks values."""
 
     __slots__ = ()
 
@@ -210,7 +209,7 @@ class LiveItems(ItemsView):
 
 
 class LiveValues(ValuesView):
-    """As `dict.values`, the same."""
+    """The values view of a keyspace, which unpacks values."""
 
     __slots__ = ()
 

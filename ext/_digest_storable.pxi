@@ -1,7 +1,7 @@
-# Which values can be stored, and copies of them. Included by _digest.pyx.
+# Which values can be stored, and how to copy them. Included by _digest.pyx.
 #
-# A value has to come back from a snapshot as it was, or a node would have other data after its next
-# start. So types are compared exactly: what extends one of them would come back without its class.
+# A value must survive a snapshot unchanged, or a node would have different data after a restart. So
+# types are compared exactly: an instance of a subclass would lose its class.
 
 cdef extern from "Python.h":
     PyTypeObject PyUnicode_Type, PyLong_Type, PyFloat_Type, PyBytes_Type
@@ -17,15 +17,15 @@ cdef extern from "escaped_utf8.h":
     bint escaped_round_trips(object text)
 
 cdef enum:  # what a value is
-    WRONG  # for the data
-    PLAIN  # and cannot be changed
-    HOLDER  # a container, if what it holds is in order
+    WRONG  # cannot be stored
+    PLAIN  # storable and immutable
+    HOLDER  # a container, storable if its contents are
 
 cdef object _dict_reversed = dict.__reversed__
 
 
 cdef bint is_text(object text) except -1:
-    """Whether a text comes back from its bytes: no lone surrogate, no character in pieces."""
+    """Whether a str survives encoding; see `escaped_round_trips`."""
     cdef Py_ssize_t at
     cdef int kind = PyUnicode_KIND(text)
     cdef const unsigned short* narrow = <const unsigned short*> PyUnicode_DATA(text)
@@ -39,7 +39,7 @@ cdef bint is_text(object text) except -1:
 
 
 cdef int nature(object value) except -1:
-    """What a value is. Types are compared exactly: nothing else would come back."""
+    """Classify a value by its exact type."""
     cdef PyTypeObject* kind = Py_TYPE(value)
     cdef int overflow = 0
     if kind == &PyUnicode_Type:
@@ -60,7 +60,7 @@ cdef int nature(object value) except -1:
 
 
 cdef bint is_key(object key) except -1:
-    """Whether a dict that is stored may have this key, which must be found again."""
+    """Whether a stored dict may have this key, which must still be found after a snapshot."""
     if type(key) is tuple:
         for part in <tuple> key:
             if not is_key(part):
@@ -70,7 +70,7 @@ cdef bint is_key(object key) except -1:
 
 
 cdef bint is_name(object key) except -1:
-    """Whether a key of the data comes back; one of a class that is a str comes back as that."""
+    """Whether a top-level key survives a snapshot. A str subclass comes back as a plain str."""
     if PyUnicode_Check(key):
         return is_text(key)
     if PyLong_Check(key):
@@ -92,7 +92,7 @@ cdef object inside(object value):
 
 
 cdef inline bint is_fixed(PyObject* value) noexcept:
-    """Whether a value is of a type that cannot be changed, and holds no others."""
+    """Whether a value is an immutable scalar."""
     cdef PyTypeObject* kind = kind_of(value)
     return (
         kind == &PyUnicode_Type or kind == &PyLong_Type or kind == &PyFloat_Type
@@ -102,7 +102,7 @@ cdef inline bint is_fixed(PyObject* value) noexcept:
 
 
 cdef inline bint is_common(PyObject* value) noexcept:
-    """Whether a value is a text that comes back, and may be a key: most are."""
+    """Whether a value is a narrow str: the common case, and always valid as key or value."""
     return kind_of(value) == &PyUnicode_Type and PyUnicode_KIND(<object> value) == 1
 
 
@@ -118,7 +118,7 @@ cdef bint has_holder(object held) except -1:
     cdef PyObject* item
     cdef Py_ssize_t at = 0
     if PyDict_Check(held):
-        if not PyObject_GC_IsTracked(held):  # a dict that holds texts and numbers alone is not
+        if not PyObject_GC_IsTracked(held):  # a dict of only strings and numbers is untracked
             return False
         while PyDict_Next(held, &at, &key, &item):
             if not is_fixed(item):
@@ -131,14 +131,14 @@ cdef bint has_holder(object held) except -1:
 
 
 cdef object places(object held):
-    """The names or numbers of all that a dict, list or tuple holds."""
+    """The keys or indexes of a dict, list or tuple."""
     return list(held) if PyDict_Check(held) else range(len(held))
 
 
 cdef object copy_of(object value, Py_ssize_t* left, object other):
-    """A copy that shares no container with a value, as long as `left` is not over.
+    """Deep-copy a value until the budget `left` runs out.
 
-    `other(value)` copies what is neither a plain container nor a plain value.
+    `other(value)` copies anything that is not a plain container or scalar.
     """
     cdef PyTypeObject* kind = Py_TYPE(value)
     cdef PyObject* key
@@ -171,6 +171,6 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
 
 
 def copied(value, other, /):
-    """A copy that shares no container with a value. `other(value)` copies what is no plain one."""
+    """Deep-copy a value. `other(value)` copies anything but plain containers and scalars."""
     cdef Py_ssize_t left = PY_SSIZE_T_MAX
     return copy_of(value, &left, other)

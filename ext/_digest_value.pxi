@@ -1,10 +1,10 @@
-# The 64-bit digest of a value: the same in every process for equal values, and bounded in time.
+# The 64-bit digest of a value. It takes bounded time, and equal values agree in every process.
 #
-# Products of 64 by 64 bits, folded, mix two words into one (the way of wyhash). What has an order
-# is folded in that order; what has none is summed. A container with more than its level's limit of
-# elements is represented by its type, its length and, where it has an order, both ends. No method
-# of a class of the user runs: built-in containers are walked through the C interface, also those
-# that a class of the user extends, and anything else counts by the name of its type.
+# Two words are mixed by a folded 64-by-64-bit multiplication, as in wyhash. Ordered elements are
+# mixed in order, and unordered ones are summed. A container with more elements than its level
+# allows is represented by its type, its length and, if it is ordered, both ends. No user code runs:
+# built-in containers and their subclasses are walked through the C API, and any other object is
+# represented by the name of its type.
 
 cdef extern from *:
     """
@@ -103,7 +103,7 @@ cdef inline u64 mixed(u64 a, u64 b) noexcept:
 
 
 cdef u64 stretch(const char* data, Py_ssize_t size, u64 tag) noexcept:
-    """A run of bytes; the middle of a long one does not count."""
+    """Digest a run of bytes, skipping the middle of a long one."""
     cdef u64 state = mixed(tag, <u64>size)
     if size <= WHOLE_BYTES_MAX:
         return digest_bytes(data, size, state)
@@ -141,10 +141,10 @@ cdef u64 in_order(object items, Py_ssize_t size, int tag, int level) except? 0:
 
 
 cdef inline object held(object items, Py_ssize_t at):
-    """An element of a list or tuple, which may lose it meanwhile.
+    """Return a strong reference to an element of a list or tuple, which may change meanwhile.
 
-    To walk a deque or set takes an iterator, and to make one may collect garbage (until Python
-    3.11), which may run anybody's code.
+    Walking a deque or set allocates an iterator. Up to Python 3.11 that can trigger a garbage
+    collection, which can run arbitrary code.
     """
     if at >= PySequence_Fast_GET_SIZE(items):
         raise RuntimeError("a list changed while it was looked at")
@@ -171,7 +171,7 @@ cdef u64 run(object items, int level) except? 0:
 
 
 cdef u64 run_of_blocks(object items, int level) except? 0:
-    """The same of a long list whose middle lies packed."""
+    """A long list with a packed middle, digested like a deque."""
     cdef Py_ssize_t size = len(items)
     cdef u64 state = mixed(FORM_RUN, <u64>size)
     cdef Py_ssize_t ends
@@ -275,13 +275,13 @@ cdef u64 checked(object value) noexcept:
     """The digest of anything; what cannot be walked counts by the name of its type."""
     try:
         return walk(value, 0)
-    except Exception:  # a half-made value of ours
+    except Exception:  # a partly initialized value of one of our types
         return by_type(value)
 
 
-@cython.binding(True)  # a signature of its own: Python 3.13 makes up another one
+@cython.binding(True)  # otherwise Python 3.13 reports a different signature
 def digest(value, /):
-    """64 bits that stand for a value, alike in every process. Never raises, changes nothing."""
+    """A 64-bit digest that is the same in every process. Never raises or changes the value."""
     return checked(value)
 
 

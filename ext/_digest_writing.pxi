@@ -1,41 +1,40 @@
-# What a program's handlers that write may leave in the data. Included by _digest.pyx.
+# Validates what a program's write handlers store. Included by _digest.pyx.
 #
-# A value has to come back from a snapshot as it was, or a node would have other data after its next
-# start. So a list or dict has one place: a snapshot makes two of one that lies in two. What a
-# handler sets is looked at where it is set, and raises there. What it changes in place, in a
-# container that it fetched, shows when it is done.
+# A value must survive a snapshot unchanged, or a node would have different data after a restart. So
+# a list or dict may be stored in only one place, since a snapshot would duplicate a shared one.
+# Assignments are checked as they happen. In-place changes are checked when the handler ends.
 #
-# This is the fast path for valid values. `worker.data.keeping` has the rest: it says what is wrong,
-# puts back what was there before, and copies.
+# This is the fast path for valid values. `worker.data.keeping` explains errors, restores old values
+# and makes copies.
 
 cdef enum:
     FEW = 8  # entries
     SMALL = 64
-    NESTED_MAX = 100  # containers inside each other, as `worker.data.codes` writes them
-    PLACES_MAX = 1 << 17  # of containers with several, before they count as nested without end
+    NESTED_MAX = 100  # the depth of nesting that `worker.data.codes` can write
+    PLACES_MAX = 1 << 17  # shared containers visited before we assume a cycle
 
 
 @cython.final
 cdef class Stored:
-    """What one command of a program has set, and what it fetched and may have changed in place.
+    """The containers that one command of a program has stored or fetched.
 
-    What it fetched may be large, and have changed in one place. So of a container with more than
-    FEW entries only those containers are opened that the command's words name, and the newest one.
+    A fetched container may be large and have changed in one spot. So if it has more than FEW
+    entries, we descend only into the newest one and those that the command's words name.
     """
 
-    cdef dict placed  # key -> whether nobody has looked at its container before
-    cdef dict fetched  # key -> what its container held, as `kept` has it
-    cdef object taken  # the last container that was taken out
+    cdef dict placed  # key -> whether its container is new, and needs a full check
+    cdef dict fetched  # key -> the old contents of its container; see `kept`
+    cdef object taken  # the last container that was popped
     cdef readonly object words
     cdef object keeper
-    cdef Py_ssize_t places  # of containers that have several
-    cdef bint is_shared  # one was met that seems to
+    cdef Py_ssize_t places  # shared containers visited so far
+    cdef bint is_shared  # a container appears to be shared
 
     def __cinit__(self):
         self.placed, self.fetched = {}, {}
 
     cdef object put(self, Keyspace data, object key, object value):
-        """What to store where a handler sets `value`; raises TypeError for what cannot be."""
+        """Return what to store for an assignment of `value`, or raise TypeError."""
         cdef int kind = PLAIN if is_common(<PyObject*> value) else nature(value)
         if kind == PLAIN and (is_common(<PyObject*> key) or is_name(key)):
             return value
@@ -50,21 +49,21 @@ cdef class Stored:
         return self.keeper.settle(key, value)
 
     cdef int take(self, object key, object value) except -1:
-        """A value is taken out; a container may come back elsewhere."""
+        """Record a popped value, which may be stored again under another key."""
         self.fetch(key, value)
         self.taken = value
         return 0
 
     cdef int fetch(self, object key, object value) except -1:
-        """A value is handed out: keep what it holds, if it may change."""
+        """Back up the contents of a mutable value that is being handed out."""
         if is_fixed(<PyObject*> value) or key in self.fetched or key in self.placed:
             return 0
-        if nature(value) == HOLDER:  # not so what older nodes let in
+        if nature(value) == HOLDER:  # older releases may have stored other values
             self.fetched[key] = self.kept(inside(value))
         return 0
 
     cdef object kept(self, object held):
-        """What is kept of a dict, list or tuple: a copy; of a large dict some, in a tuple."""
+        """A backup copy of a container. For a large dict it is partial, and wrapped in a tuple."""
         cdef Py_ssize_t left = SMALL
         cdef bint is_small = len(held) <= SMALL
         if PyDict_Check(held):
@@ -80,7 +79,7 @@ cdef class Stored:
         return copy if is_small else (copy,)
 
     cpdef object chosen(self, object held):
-        """The places in a dict, list or tuple of what is opened if it holds others."""
+        """The keys or indexes of the entries to descend into."""
         cdef Py_ssize_t size = len(held)
         if size <= FEW:
             return places(held)
@@ -101,7 +100,7 @@ cdef class Stored:
         return names
 
     cdef bint fits(self, object value, int depth, bint whole) except -1:
-        """Whether what a container holds can be stored: all of it, or what is chosen."""
+        """Whether a container's contents can be stored: all if `whole`, or else the chosen."""
         cdef object held = inside(value)
         cdef Py_ssize_t holders = 2 + (held is not value)  # its place, `one`, and perhaps `held`
         cdef bint is_large = not whole and len(held) > SMALL
@@ -129,7 +128,7 @@ cdef class Stored:
         return True
 
     cdef int nature_in(self, object held) except -1:
-        """WRONG if anything in a dict, list or tuple is, HOLDER if anything holds others."""
+        """WRONG if any element is, otherwise HOLDER if any is a container, otherwise PLAIN."""
         cdef PyObject* key
         cdef PyObject* item
         cdef Py_ssize_t at = 0
@@ -138,7 +137,7 @@ cdef class Stored:
             while PyDict_Next(held, &at, &key, &item):
                 if is_common(key) and is_common(item):
                     continue
-                name, one = <object> key, <object> item  # held: to look at them may run any code
+                name, one = <object> key, <object> item  # hold them: checking may run any code
                 kind = nature(one)
                 if kind == WRONG or not is_key(name):
                     return WRONG
@@ -156,9 +155,9 @@ cdef class Stored:
         return found
 
     cdef int end(self, Keyspace data, object result, object error) except -1:
-        """The handler returned or raised: see what became of the containers that it set or fetched.
+        """Check the stored and fetched containers after the handler has returned or raised.
 
-        Raises TypeError where something cannot be stored; what it replaced is back then.
+        If one cannot be stored, restore the old value and raise TypeError.
         """
         cdef list wrong = None, shared = None
         cdef int found
@@ -178,12 +177,12 @@ cdef class Stored:
         if wrong is not None:
             self.keeper.mend(data, wrong, self.fetched, self)
         if shared is not None:
-            PyDict_Clear(self.fetched)  # it may hold what counts now
+            PyDict_Clear(self.fetched)  # its references would distort the counts
             self.keeper.separate(data, shared, self.placed, self, <size_t> <void*> result, error)
         return 0
 
     cdef int look(self, Keyspace data, object key, bint is_placed, bint is_new) except -1:
-        """WRONG where something under a key cannot be stored, HOLDER where it has other places."""
+        """WRONG if the value at `key` cannot be stored, or HOLDER if part of it is shared."""
         cdef PyObject* found = PyDict_GetItemWithError(data, key)
         if found == NULL or is_fixed(found) or is_packed(found):
             return PLAIN
@@ -196,9 +195,9 @@ cdef class Stored:
 
 @cython.final
 cdef class Writing:
-    """A handler of a program that writes; `call` stands in for its function.
+    """Wraps a program's write handler.
 
-    That is a method, since Python calls one with less ado than an object.
+    `call` replaces its function, because Python calls a bound method faster than an object.
     """
 
     cdef object run
@@ -210,7 +209,7 @@ cdef class Writing:
         self.run, self.store, self.keeper, self.notes = run, store, keeper, store.notes
 
     def call(self, node, words, /):
-        """Run the handler. Raises TypeError where it stored what cannot be stored."""
+        """Run the handler. Raises TypeError if it left a value that cannot be stored."""
         cdef Notes notes = self.notes
         cdef Stored stored = notes.stored
         if notes.keeps:  # inside another handler
@@ -249,5 +248,5 @@ cpdef bint storable(value) except -1:
 
 
 def storable_key(key, is_inner=True, /):
-    """Whether a dict that is stored may have this key, or else the data themselves."""
+    """Whether `key` is valid in a stored dict or, unless `is_inner`, as a top-level key."""
     return is_key(key) if is_inner else is_name(key)

@@ -1,19 +1,15 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False, binding=False
-"""Elements of large collections by place.
+"""Access to the keys of large dicts by hash order and by rank. For lists, see the includes.
 
-Those of lists are in `_elements_lists.pxi`; this is about dicts, whose keys are to be had in the
-order of their hashes, and by rank.
+SCAN and its relatives need an order that all nodes share and that other elements do not affect, so
+they go by the CRC-32 of each element's bytes. A `HashOrder` is that order for one dict. It is built
+incrementally: a dict keeps insertion order, so new keys always follow the last position read. It
+stores a hash and a position, eight bytes per key, instead of the key. So it keeps nothing alive,
+and a deleted key shows up as a gap.
 
-SCAN and its kin walk in an order that every node shares and that no other element moves: by the
-CRC-32 of an element's bytes. A `HashOrder` is that order of one dict's keys. It is read from the
-dict some places at a time, and knows what came since: a dict keeps its keys in the order in which
-they came, so they lie behind the last place that was read. What is noted are hashes and places,
-eight bytes a key and no key itself. So it keeps nothing alive, and what has gone is found missing.
-
-In a new table of a dict the places are others, and all is read again. A dict makes itself one after
-so many new keys that this is as rare as the work is long. One that lies where the old one was shows
-all the same: the last keys that were read are not where they were (`marks`), or a key has another
-hash than was noted for its place.
+When a dict is resized, positions change and the order is rebuilt. Resizes get rarer as they get
+more expensive. Even a new table at the old address is detected: recently read keys have moved
+(`marks`), or a key's hash differs from the one recorded for its position.
 """
 
 import random as _random
@@ -58,11 +54,11 @@ cdef extern from *:
 
 cdef enum:
     HASH_BITS = 32
-    SHELF_FILLED = 256  # elements of a shelf, about
+    SHELF_FILLED = 256  # target number of elements per shelf
     SHELVES_BITS_MAX = 24
     ROOM_MIN = 16
-    WASTE_MAX = 8  # times as many as are there, or as the shelves are made for
-    AT_ONCE = 32  # keys that come near together
+    WASTE_MAX = 8  # rebuild at this multiple of the live keys, or of the planned capacity
+    AT_ONCE = 32  # keys that are prefetched together
     DRAW_COST = 64  # places that a pass covers in the time of one random try
     SERIAL_BITS = 20
     EARLY_MAX = 1 << 21  # one hash in 2048 is below it
@@ -74,11 +70,11 @@ cdef crc_table _table
 crc_table_fill(_table, 0xEDB88320u)  # as zlib's
 
 
-cdef struct Shelf:  # of a range of hashes
+cdef struct Shelf:  # a bucket for a range of hashes
     uint64_t* items  # hash << 32 | place
     uint32_t count
     uint32_t room
-    uint32_t sorted  # so many are in order, without doubles
+    uint32_t sorted  # how many items are sorted and unique
 
 
 cdef inline uint32_t hash_of_text(PyObject* key) noexcept nogil:
@@ -88,12 +84,12 @@ cdef inline uint32_t hash_of_text(PyObject* key) noexcept nogil:
 
 
 cdef inline bint is_plain(PyObject* key) noexcept nogil:
-    """Whether its hash can be had without running any code."""
+    """Whether the key can be hashed without running Python code."""
     return PyUnicode_CheckExact(key) and PyUnicode_IS_ASCII(key)
 
 
 cdef int hash_of(object key, uint32_t* found) except -1:
-    """The place of any key in the order of all nodes."""
+    """Compute the CRC-32 of any key."""
     if is_plain(<PyObject*> key):
         found[0] = hash_of_text(<PyObject*> key)
         return 0
@@ -106,7 +102,7 @@ cdef int hash_of(object key, uint32_t* found) except -1:
 
 
 cdef int need_dict(object data) except -1:
-    """A parameter that is said to be a dict takes no other kinds of it."""
+    """Check for a dict. A parameter typed as `dict` would reject subclasses."""
     if not PyDict_Check(data):
         raise TypeError(f"a dict is needed, not {type(data).__name__}")
     return 0
@@ -131,7 +127,7 @@ cdef int by_value(const void* one, const void* other) noexcept nogil:
 
 
 cdef int sort(Shelf* shelf) except -1:
-    """Put it in order, each element once: one may be read twice where a reading was broken off."""
+    """Sort a shelf and remove duplicates, which an interrupted read can leave."""
     cdef uint32_t at, count = 0
     if shelf.sorted == shelf.count:
         return 0
@@ -158,17 +154,17 @@ cdef uint32_t first_from(const Shelf* shelf, uint64_t least) noexcept nogil:
 @cython.final
 @cython.no_gc  # the marks are keys, and refer to nothing here
 cdef class HashOrder:
-    """The keys of one dict, which whoever asks brings along, by their hashes."""
+    """The keys of one dict in hash order. The caller passes the dict to every method."""
 
     cdef Shelf* shelves
-    cdef int bits  # of a hash that tell its shelf
-    cdef Py_ssize_t known  # elements on all shelves, those that went since included
+    cdef int bits  # the top bits of a hash that select its shelf
+    cdef Py_ssize_t known  # items on all shelves, including deleted keys
     cdef Py_ssize_t end  # places that were read
-    cdef const void* table  # which the dict had then
+    cdef const void* table  # the dict's table at that time
     cdef list marks  # (place, key) of some that were read last
-    cdef Shelf lowest  # what has the lowest hashes, in the order of places
+    cdef Shelf lowest  # the items with the lowest hashes, in dict order
     cdef readonly bint complete  # nothing was left unread the last time
-    cdef readonly int serial  # 1 to 2**20 - 1: tells one reading from another, here or elsewhere
+    cdef readonly int serial  # 1 to 2**20 - 1; identifies this build, on any node
 
     def __cinit__(self):
         self.marks = []
@@ -191,7 +187,7 @@ cdef class HashOrder:
         self.known = self.end = 0
 
     cdef int begin(self, object data) except -1:
-        """Forget all, and make room for as many as there are."""
+        """Start over, with shelves sized for `data`."""
         cdef Py_ssize_t size
         self.clear()
         self.marks = []
@@ -207,7 +203,7 @@ cdef class HashOrder:
         return 0
 
     cdef bint holds(self, object data) except -1:
-        """Whether what was read is of use: the same keys are at these places."""
+        """Whether the order is still usable, because keys have kept their positions."""
         cdef Py_ssize_t worth = min(PyDict_Size(data), <Py_ssize_t> SHELF_FILLED << self.bits)
         cdef PyObject* found
         if self.shelves == NULL or self.known > WASTE_MAX * worth:
@@ -223,7 +219,7 @@ cdef class HashOrder:
         return True
 
     cdef int mark(self, object data) except -1:
-        """Note what was read last, more and more loosely towards the beginning."""
+        """Remember sample keys at exponentially growing distances from the end."""
         cdef Py_ssize_t back = 1
         cdef PyObject* key
         self.marks = []
@@ -243,7 +239,7 @@ cdef class HashOrder:
         return 0
 
     def read(self, object data, Py_ssize_t most, /):
-        """Take in what is new, about `most` keys of it; returns whether that is all."""
+        """Index about `most` new keys, and return whether that was all of them."""
         cdef PyObject* keys[AT_ONCE]
         cdef Py_ssize_t places[AT_ONCE]
         cdef Py_ssize_t place
@@ -279,9 +275,10 @@ cdef class HashOrder:
         return self.complete
 
     def page(self, object data, uint32_t start, Py_ssize_t count, /):
-        """Where to go on (0: nowhere) and `count` keys from the hash `start` on, all being read.
+        """Return the next cursor (0 at the end) and `count` keys from hash `start` on.
 
-        Keys with equal hashes go together. None where it turns out that all is to be read again.
+        The order must be complete. Keys with equal hashes stay together. Returns None if the order
+        has to be rebuilt.
         """
         cdef uint64_t at_shelf = <uint64_t> start >> (HASH_BITS - self.bits)
         cdef list found = []
@@ -311,9 +308,9 @@ cdef class HashOrder:
         return 0, found
 
     def early(self, object data, Py_ssize_t skipped, /):
-        """How many of the lowest hashes were read by now, and their keys without the first ones.
+        """How many keys with a hash below EARLY_END were read, and those after `skipped`.
 
-        Those are hashes below EARLY_END, in the order in which they were read.
+        They come in the order in which they were read.
         """
         cdef list found = []
         cdef PyObject* key
@@ -327,9 +324,9 @@ cdef class HashOrder:
 
 
 def keys_at(object data, list ranks not None, /):
-    """The keys that come at these ranks in a dict, the first one at 0. IndexError for none.
+    """The keys at these zero-based ranks in a dict. Raises IndexError.
 
-    Where keys have gone there are gaps, and it takes a pass over all places: a nanosecond each.
+    If deletions have left gaps, this takes a pass over all positions, at a nanosecond each.
     """
     cdef list found = [None] * len(ranks)
     cdef Py_ssize_t size, place = 0, rank = -1, wanted

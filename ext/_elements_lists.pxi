@@ -1,8 +1,7 @@
-# Elements of long lists: found by what they equal, and taken out of the middle. Included by
-# _elements.pyx.
+# Searching and slicing long lists. Included by _elements.pyx.
 #
-# Lists are deques or built-in lists. Their elements are looked at without taking a reference to
-# each, since to write to a million objects takes several times as long as to read them.
+# Lists are deques or built-in lists. We use borrowed references, because updating the reference
+# counts of a million objects takes several times as long as reading them.
 
 cdef extern from "Python.h":
     ctypedef Py_ssize_t (*lenfunc)(object items) noexcept
@@ -37,7 +36,7 @@ cdef inline bint is_text(PyObject* one, PyObject* text) noexcept:
 
 
 cdef bint is_equal(object one, object wanted, object items) except -1:
-    """The same for anything else, whose code may run."""
+    """Compare arbitrary objects, whose code may run and change the list."""
     cdef bint is_list = isinstance(items, list)
     cdef Py_ssize_t size = len(items)
     cdef size_t state = 0 if is_list else (<deque_object*> <PyObject*> items).state
@@ -48,9 +47,9 @@ cdef bint is_equal(object one, object wanted, object items) except -1:
 
 
 def places_of(items, wanted, Py_ssize_t most, Py_ssize_t looked, bint backwards, /):
-    """Where the elements lie that equal `wanted`: the first `most` of them among `looked`.
+    """The indexes of the first `most` elements equal to `wanted`, among `looked` elements.
 
-    `backwards` they are looked for from the end. Places count from the beginning all the same.
+    With `backwards` the search starts at the end, but indexes still count from the front.
     """
     cdef PyObject* some[AT_ONCE]
     cdef deque_spot spots[AT_ONCE + 1]
@@ -93,7 +92,7 @@ def places_of(items, wanted, Py_ssize_t most, Py_ssize_t looked, bint backwards,
 
 
 def between(items, Py_ssize_t start, Py_ssize_t stop, /):
-    """A list of the elements of a deque at `start` <= i < `stop`, cut to what is there."""
+    """The elements of a deque from `start` up to `stop`, clamped to its length."""
     cdef list found = []
     cdef deque_spot spot
     if not isinstance(items, deque):

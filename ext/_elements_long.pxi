@@ -1,6 +1,6 @@
-# The ends of a long list whose middle lies packed: what commands do most. For _elements.pyx.
+# The hot operations at the ends of a long, partly packed list. Included by _elements.pyx.
 #
-# These are methods of `LongList` (worker/types/longlists.py), which has the rest and explains it.
+# These are methods of `LongList`; see worker/types/longlists.py.
 
 cdef enum:
     END_MAX = 256
@@ -13,7 +13,7 @@ cdef object _popleft = deque.popleft
 
 @cython.final
 cdef class Middle:
-    """What a long list has before its last elements, which are those of the deque that it is."""
+    """Everything in a long list before its last elements, which are in the deque itself."""
 
     cdef public object front  # the first elements, in a deque
     cdef public object blocks
@@ -28,7 +28,7 @@ cdef class Middle:
 
 @cython.binding(True)
 def long_length(self, /):
-    """As of any list."""
+    """The number of elements."""
     return (<Middle?> self.middle).inner + deque_length(self)
 
 
@@ -69,4 +69,4 @@ def long_pop(self, index=-1, /):
     return _pop(self) if index is _last and deque_length(self) else self.pop_at(index)
 
 
-cdef object _last = -1  # there is one such int
+cdef object _last = -1  # small ints are singletons

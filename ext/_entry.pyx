@@ -1,7 +1,7 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
-"""The log record and the values in it: one format for the log on disk, peers and the ring.
+"""Log records and their values: one format for the disk, the peers and the ring.
 
-A record is a header of 64 bytes, little-endian, and a payload:
+A record is a 64-byte little-endian header followed by a payload:
 
      0 u32 length    header and payload        32 u64 origin    whose batch this is, 0 for none
      4 u32 crc32c    of the bytes 8..length    40 u64 start     session of that node
@@ -9,16 +9,17 @@ A record is a header of 64 bytes, little-endian, and a payload:
     16 u64 term                                56 u32 count     commands in the payload
     24 u64 time_ms   cluster time              60 u8 kind, u8 version = 1, u16 reserved = 0
 
-The payload of a COMMANDS record is `count` msgpack arrays [worker offset, word, word, ...], one
-behind the other. Values are None, bool, int (64 bit), float, str, bytes, list and dict; a str is
-UTF-8 with surrogateescape, so any bytes survive. Other kinds carry one value, or nothing.
+The payload of a COMMANDS record is `count` consecutive msgpack arrays [worker offset, word, ...].
+Other kinds carry one value or nothing. Values are None, bool, int (64 bit), float, str, bytes, list
+and dict. A str is UTF-8 with surrogateescape, so any bytes survive.
 
-What it decides: the bytes of a value, whether bytes are a whole record, the bytes of a group of
-them, and those of a snapshot's items and how many lie together. What it refuses to know: what a
-command or a kind means, and where records lie: the place of a group is handed in. Invariants:
-equal values give equal bytes on every node; decoding never reads outside the buffer, nor makes
-anything larger than the bytes it was given justify; a value that cannot come back as it was is
-refused, apart from tuples and list-like classes, which come back as lists.
+This module encodes and validates values, records, groups of records and snapshot chunks. It does
+not interpret them or decide where they are stored. It guarantees that:
+
+- Equal values give equal bytes on every node.
+- Decoding never reads outside the buffer, and allocates only in proportion to the input.
+- A value that would not round-trip is refused, except that tuples and list-like classes come back
+  as lists.
 """
 
 from collections import deque
@@ -68,7 +69,7 @@ cdef extern from "Python.h":
     PyObject* PyIter_Next(object iterator) except? NULL
     bint PyUnicode_IS_COMPACT_ASCII(object text)
     void* PyUnicode_1BYTE_DATA(object text)
-    # the same, of what nobody holds for us
+    # The same for borrowed references
     PyTypeObject* kind_of "Py_TYPE"(PyObject* value)
     bint is_ascii_text "PyUnicode_IS_COMPACT_ASCII"(PyObject* text)
     void* text_data "PyUnicode_1BYTE_DATA"(PyObject* text)
@@ -111,10 +112,10 @@ CRC32C_HARDWARE = bool(crc32c_uses_sse42)
 
 
 def packb(value, /):
-    """`value` as msgpack bytes.
+    """Encode `value` as msgpack.
 
-    Raises CommandError, with type and position, for what the log cannot hold, for more than
-    NESTING_MAX containers inside each other and for more than RECORD_BYTES_MAX bytes.
+    Raises CommandError, with the type and position, for an unsupported value, for nesting deeper
+    than NESTING_MAX, and for more than RECORD_BYTES_MAX bytes.
     """
     cdef Out out
     memset(&out, 0, sizeof(out))
@@ -129,11 +130,11 @@ def packb(value, /):
 
 
 def unpackb(buffer, /):
-    """The one value that the whole of `buffer` holds.
+    """Decode the single value that fills `buffer`.
 
-    Raises ProtocolError, with the offset, for bytes that are cut short, trail behind the value,
-    nest deeper than NESTING_MAX, or hold an extension type or a dict's key other than str, int
-    and bytes. Longer forms than needed are read; of equal keys the last one counts.
+    Raises ProtocolError, with the offset, for truncated or trailing bytes, nesting deeper than
+    NESTING_MAX, an extension type, or a dict key other than str, int or bytes. Overlong encodings
+    are accepted, and the last of duplicate keys wins.
     """
     cdef Py_buffer view
     cdef In source
@@ -230,7 +231,7 @@ cdef class Batch:
             self.busy = False
 
     cdef int enter(self) except -1:
-        """Encoding may run code of a list-like class, and that may come back here."""
+        """Guard against re-entry from the code of a list-like class."""
         if self.busy:
             raise InvariantError("invariant broken: a batch is not used while it encodes")
         self.busy = True
@@ -238,5 +239,5 @@ cdef class Batch:
 
 
 cpdef Py_ssize_t add_command(batch, words, long long offset) except -1:
-    """As `batch.add(words, offset)`, which costs compiled modules a detour through Python."""
+    """`batch.add(words, offset)` for compiled modules, without a Python call."""
     return (<Batch?> batch).add(words, offset)

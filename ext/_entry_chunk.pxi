@@ -1,15 +1,15 @@
-# A snapshot's items from their chunk, see _entry_items.pxi. Included by _entry.pyx.
+# Decodes the items of a snapshot chunk; see _entry_items.pxi. Included by _entry.pyx.
 
 cdef enum:
-    RUN_BYTES = 65536  # of items that come as one dict, or one more
+    RUN_BYTES = 65536  # roughly how many bytes of items are returned as one dict
 
 
 cdef inline bint find_bytes(
     In* source, Py_ssize_t* at, int lead_min, Py_ssize_t* size
 ) noexcept:
-    """Step behind the head of a str or bin at `at`, whose leads follow `lead_min`.
+    """Skip the header of a str or bin at `at`, whose three lead bytes start at `lead_min`.
 
-    False if another value lies there, or not all of it.
+    Returns False if the value has another type or is truncated.
     """
     cdef int width
     cdef Py_ssize_t left = source.size - at[0] - 1
@@ -27,7 +27,7 @@ cdef inline bint find_bytes(
 
 
 cdef inline bint find_text(In* source, Py_ssize_t* at, Py_ssize_t* size) noexcept:
-    """Step behind the head of the str at `at`; False if none lies there, or not all of it."""
+    """Skip the header of the str at `at`. Returns False if there is no complete str."""
     if at[0] < source.size and 0xA0 <= source.data[at[0]] <= 0xBF:
         size[0] = source.data[at[0]] & 0x1F
         at[0] += 1
@@ -37,11 +37,11 @@ cdef inline bint find_text(In* source, Py_ssize_t* at, Py_ssize_t* size) noexcep
 
 @cython.final
 cdef class Items:
-    """Iterates over the items of a chunk, as they were packed.
+    """Iterates over the items of a chunk.
 
-    Neighbours with a str as key, another one as value, the type code `text_code` and no deadline
-    come together, as a dict. Most data are such texts, and nothing else is made of their bytes.
-    Raises ProtocolError as `unpackb` does, when it gets there.
+    Consecutive items with a str key, a str value, the type `text_code` and no deadline are returned
+    together as one dict. That covers most data, and avoids temporary objects. Raises ProtocolError
+    like `unpackb` when it reaches bad bytes.
     """
 
     cdef Py_buffer view
@@ -56,10 +56,10 @@ cdef class Items:
         self.source.data = <const unsigned char*> self.view.buf
         self.source.size = self.view.len
         self.source.at = self.source.owed = 0
-        self.text_code = text_code if text_code <= 0x7F else -1  # a byte that is the code
+        self.text_code = text_code if text_code <= 0x7F else -1  # must encode as one byte
 
     def __init__(self, buffer, text_code=-1, /):
-        """`buffer` must not change meanwhile; a `text_code` is of one byte, up to 127."""
+        """`buffer` must not change during the iteration. `text_code` is at most 127."""
         cdef int lead = self.source.data[0] if self.source.size else 0xC1
         self.source.at = 1
         if 0x90 <= lead <= 0x9F:

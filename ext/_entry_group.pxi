@@ -1,6 +1,6 @@
-# Groups of records as a log segment holds them. Included by _entry.pyx.
+# Encodes groups of records for a log segment. Included by _entry.pyx.
 #
-# The layout, and why it is like that, stands in pyraft_fast/storage/groups.py, which reads it back.
+# pyraft_fast/storage/groups.py reads them back, and explains the layout.
 
 cdef enum:
     STATE = 16
@@ -9,7 +9,7 @@ cdef enum:
     SECTOR_BYTES = 512
     STATE_BYTES_MAX = 1024  # a STATE record with room for a list of blank sectors
     BLANK_RANGES_MAX = 32
-    BLANK_RUN = 255  # so many zeros in a row has every sector with one other byte at most
+    BLANK_RUN = 255  # a sector with at most one nonzero byte has this many zeros in a row
 
 cdef str ASCENDING = "entries ascend by one, and committed ones stay"
 cdef bytes DOTS = b"." * STATE_BYTES_MAX
@@ -26,10 +26,10 @@ cdef inline Py_ssize_t padded(Py_ssize_t length) noexcept:
 
 
 def check_records(records, u64 last, u64 commit):
-    """Hold what replay will demand of a group behind entry `last`, `commit` being committed.
+    """Check that replay will accept this group, given the `last` and `commit` indexes.
 
-    Returns the index it begins with and the term of its last record; (last + 1, 0) of none. Raises
-    InvariantError, and ProtocolError for less than a header.
+    Returns its first index and the term of its last record, or (last + 1, 0) if it is empty. Raises
+    InvariantError, or ProtocolError for a record shorter than a header.
     """
     cdef tuple items = tuple(records)
     cdef bytes record
@@ -60,11 +60,10 @@ def seal_group(
     records, u64 incarnation, u64 sequence, u64 offset, u64 start, u64 durable_offset,
     u64 term, str vote not None, u64 commit,
 ):
-    """One group that will lie at `offset` of segment `sequence`; `records` are sealed.
+    """Encode sealed `records` as the group at `offset` of segment `sequence`.
 
-    Returns its bytes, and where in the segment each of `records` will lie. Raises OverflowError
-    for a number that does not fit its field, CommandError or InvariantError for a `vote` that
-    does not fit.
+    Returns its bytes and each record's offset in the segment. Raises OverflowError for a number
+    that does not fit its field, and CommandError or InvariantError for a `vote` that does not fit.
     """
     cdef tuple items = tuple(records)
     cdef State state = State(term, commit, durable_offset, start)
@@ -91,7 +90,7 @@ def seal_group(
             length = HEADER_BYTES + out.used
             group = joined(items, length, body)
         memcpy(PyBytes_AS_STRING(group) + HEADER_BYTES, out.data, <size_t> out.used)
-        # As its time the length once more: one changed byte cannot move the record's end.
+        # The time field repeats the length, so one corrupt byte cannot move the record's end.
         seal_at(
             <unsigned char*> PyBytes_AS_STRING(group), length, STATE, commit, term, <u64> length,
             incarnation, sequence, offset, <uint32_t> len(items),
@@ -102,7 +101,7 @@ def seal_group(
 
 
 cdef list places(tuple items, u64 at):
-    """Where each of them lies, the first one at `at`."""
+    """The offset of each record, if the first is at `at`."""
     cdef list found = []
     cdef bytes record
     for record in items:
@@ -167,10 +166,10 @@ cdef int pack_state(
 cdef Py_ssize_t find_blank_run(
     const unsigned char* data, Py_ssize_t size, Py_ssize_t begin
 ) noexcept:
-    """Where the first BLANK_RUN zeros in a row begin, from `begin` on; -1: nowhere.
+    """The start of the first run of BLANK_RUN zeros from `begin` on, or -1.
 
-    Looks at every BLANK_RUN-th byte, and back from those that are zero: a run that begins at
-    `begin` or behind it contains the byte looked at, so what is not zero there moves `begin` on.
+    We test the last byte of the candidate run and scan backwards. No run can include a nonzero
+    byte, so finding one moves `begin` past it. Typical data cost one test per BLANK_RUN bytes.
     """
     cdef Py_ssize_t at
     while begin <= size - BLANK_RUN:
@@ -193,15 +192,15 @@ cdef bint is_nearly_blank(const unsigned char* sector) noexcept:
 
 
 cdef list blank_ranges(const unsigned char* body, Py_ssize_t size, u64 offset):
-    """Full sectors of `body` (which will lie at `offset`) with at most one byte that is not zero.
+    """The full sectors of `body`, to be written at `offset`, with at most one nonzero byte.
 
-    Flat pairs (first sector of the file, count). Past BLANK_RANGES_MAX the last range swallows
-    the rest: for sectors in it zeros prove nothing, so a torn write there reads as damage.
+    Returns flat pairs of (first sector in the file, count). Beyond BLANK_RANGES_MAX, the last range
+    is extended to cover the rest. Zeros there prove nothing, so a torn write reads as corruption.
     """
     cdef list flat = []
     cdef u64 sector = (offset + SECTOR_BYTES - 1) // SECTOR_BYTES
     cdef u64 first = 0
-    cdef u64 behind = 0  # of the last range
+    cdef u64 behind = 0  # the end of the last range
     cdef Py_ssize_t hit, begin
     while True:
         begin = <Py_ssize_t> (sector * SECTOR_BYTES - offset)

@@ -1,17 +1,16 @@
-# Items of a snapshot to chunks of bytes. Included by _entry.pyx.
+# Encodes snapshot items as chunks. Included by _entry.pyx.
 #
-# A chunk is one value of a msgpack reader: an array of items [key, code, value, deadline]. The
-# value of an item is bytes of its own, packed by itself, so that it may nest as deep as in the log.
+# A chunk is a msgpack array of items [key, code, value, deadline]. Each value is packed separately
+# and embedded as bytes, so that it can nest as deeply as in the log.
 #
-# An item that is too long for a record is written as several, with parts of those bytes: an array
-# of [key, code, part, deadline, number, more] each. Numbers count from 0, the last part has no
-# more behind it, and only the first has a deadline.
+# An item that is too large for a record is split into [key, code, part, deadline, number, more]
+# items. Numbers start at 0, `more` is false in the last part, and only the first has a deadline.
 
 cdef enum:
-    ARRAY_HEAD_BYTES = 5  # of the array of items, always in its longest form: filled in at the end
+    ARRAY_HEAD_BYTES = 5  # the array header, always in its longest form and filled in last
     ITEM_BYTES_MAX = RECORD_BYTES_MAX - HEADER_BYTES - ARRAY_HEAD_BYTES
-    AROUND_BYTES = 64  # of an item beside key, code, value and deadline, and of short ones of those
-    SHARE_MIN = 16  # a part has room for this share of an item's bytes, or is not written
+    AROUND_BYTES = 64  # an item's overhead, including a short code and deadline
+    SHARE_MIN = 16  # a part must have at least 1/16 of an item's size for the value
 
 SNAPSHOT_ITEM_BYTES_MAX = ITEM_BYTES_MAX
 
@@ -19,9 +18,9 @@ SNAPSHOT_ITEM_BYTES_MAX = ITEM_BYTES_MAX
 cdef int pack_item(
     Out* packed, Out* out, object key, object code, object value, object deadline
 ) except -1:
-    """Append one item to `out`; `packed` is for the bytes of its value.
+    """Append one item to `out`, using `packed` as scratch space for its value.
 
-    Complaints are those of two packb, the value's first: places are of the value, or the item.
+    Errors are those of packb on the value and then on the item, with positions to match.
     """
     pack(packed, value, 0)
     if packed.used > packed.limit:
@@ -50,7 +49,7 @@ cdef inline bint is_short_text(PyObject* value) noexcept:
 cdef int pack_text_item(
     Out* packed, Out* out, PyObject* key, object code, PyObject* text, PyObject* deadline
 ) except -1:
-    """`pack_item` for a key and a value that nobody holds, both short texts; deadline or NULL."""
+    """`pack_item` for a borrowed key and value that are short strings. `deadline` may be NULL."""
     put_text(packed, text_data(text), text_size(text))
     put_byte(out, 0x94)
     put_text(out, text_data(key), text_size(key))
@@ -65,20 +64,20 @@ cdef int pack_text_item(
 
 @cython.final
 cdef class Chunks:
-    """The payloads of a snapshot's chunks, made of an iterable of (key, code, value, deadline).
+    """Builds a snapshot's chunks from an iterable of (key, code, value, deadline).
 
-    Before these come the entries of `data`, where one is given: deadlines are looked up in
-    `deadlines`, and `freeze(key, value)` says code and plain value, of every text as of the first.
-    Items are taken as they are needed. One that has more than `item_bytes_max` bytes is written in
-    parts. Memory is bounded by a chunk or an item of that many bytes, and one element of a value.
+    The entries of `data`, if given, come first. Their deadlines are in `deadlines`, and
+    `freeze(key, value)` returns their code and plain value. Its code for the first string is reused
+    for all strings. Items are consumed lazily, and one above `item_bytes_max` is split. Memory use
+    is bounded by a chunk or an item of that size, plus one element of a value.
     """
 
     cdef object items
     cdef Py_ssize_t bytes_max
     cdef Py_ssize_t item_bytes_max
     cdef bint busy
-    cdef bint waits  # `item` is encoded, and had no room in the chunk before
-    cdef object data  # a dict, or of a class that is one; None when it is over
+    cdef bint waits  # `item` is encoded, but did not fit in the previous chunk
+    cdef object data  # a dict or subclass; None once exhausted
     cdef object deadlines
     cdef object freeze
     cdef Py_ssize_t size  # of `data`
@@ -87,11 +86,11 @@ cdef class Chunks:
     cdef Out packed  # the value of the item
     cdef Out item
     cdef Out chunk
-    # an item of which parts are still to be written: `long_value` is None when there is none
+    # The item that is being split, unless `long_value` is None
     cdef LongValue long_value
     cdef object key
     cdef object code
-    cdef object deadline  # None behind the first part
+    cdef object deadline  # None after the first part
     cdef Py_ssize_t number  # of the part
     cdef Py_ssize_t part_bytes  # of the value in each part
 
@@ -118,7 +117,7 @@ cdef class Chunks:
         self, items, bytes_max, /, data=None, deadlines=None, freeze=None,
         *, item_bytes_max=ITEM_BYTES_MAX,
     ):
-        """A payload has at most `bytes_max` bytes, unless it is of one item alone."""
+        """A payload has at most `bytes_max` bytes, unless it holds a single item."""
 
     def __dealloc__(self):
         drop(&self.packed)
@@ -175,10 +174,10 @@ cdef class Chunks:
         return True
 
     cdef bint encode_entry(self) except -1:
-        """Put the next entry of `data` into `item`; False when there is none.
+        """Encode the next entry of `data` into `item`. Returns False at the end.
 
-        No reference count of a text is written: that would give a forked child a copy of nearly
-        every page of its parent, which costs more than all the rest.
+        Reference counts of strings are left alone. Writing them would make a forked child copy
+        nearly every page of its parent, which costs more than everything else.
         """
         cdef PyObject* key
         cdef PyObject* value
@@ -194,7 +193,7 @@ cdef class Chunks:
         return True
 
     cdef bint encode_bytes(self, PyObject* key, PyObject* value) except -1:
-        """Put an entry into `item` whose value is a text or packed, and may be copied as it is."""
+        """Encode an entry by copying its bytes, if its value is a string or is packed."""
         cdef PyObject* deadline
         cdef Py_ssize_t size
         if not is_short_text(key):
@@ -264,13 +263,12 @@ cdef class Chunks:
         room = self.item_bytes_max - around
         if room < self.item_bytes_max // SHARE_MIN:
             self.refuse_part(None)
-        # Short parts are written and read with little memory. Long keys make longer ones, or most
-        # of the file would be keys.
+        # Short parts need little memory. But each repeats the key, so long keys get longer parts.
         self.part_bytes = min(room, max(self.bytes_max, 2 * around))
         return 0
 
     cdef int pack_around(self) except -1:
-        """Append to `item` what lies around the value."""
+        """Append the key, code and deadline to `item`."""
         self.item.place[1] = 0
         pack(&self.item, self.key, 1)
         self.item.place[1] = 1

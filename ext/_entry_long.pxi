@@ -1,18 +1,17 @@
-# The bytes of a value that is too long for one item of a snapshot, piece by piece. Included by
-# _entry.pyx.
+# Incremental encoding of a value that is too large for one snapshot item. Included by _entry.pyx.
 
 
 cdef enum:
-    LONG_BYTES_MAX = 0x7FFFFFFF  # of one element; the heads of msgpack have 32 bits for a length
+    LONG_BYTES_MAX = 0x7FFFFFFF  # per element; msgpack lengths have 32 bits
 
 
 @cython.internal
 @cython.final
 cdef class LongValue:
-    """What `pack` makes of a value, of which no more is held than a piece and one element.
+    """Encodes a value in pieces, buffering at most one piece and one element.
 
-    Elements are those of a list, tuple or dict itself, not of what lies in it; any other value is
-    one element. Pieces one behind the other are the bytes that `pack` would have made at once.
+    Only a top-level list, tuple or dict is split into elements. Concatenated, the pieces equal the
+    output of `pack`.
     """
 
     cdef object value
@@ -40,12 +39,12 @@ cdef class LongValue:
         return 0
 
     cdef bint fill(self, Py_ssize_t bytes_max) except -1:
-        """Have a piece of `bytes_max` bytes ready, or what is left; True if more is behind it.
+        """Buffer `bytes_max` bytes, or all that remain. Returns whether more follow.
 
-        Raises CommandError for what the log cannot hold, with its place in the value.
+        Raises CommandError, with the position, for an unsupported value.
         """
         if self.left() <= bytes_max and self.done < self.size:
-            # what is left is no longer than a piece: this costs less than a piece did
+            # At most one piece remains, so moving it is cheap.
             memmove(self.packed.data, self.packed.data + self.cut, <size_t> self.left())
             self.packed.used -= self.cut
             self.cut = 0

@@ -5,8 +5,8 @@
 
 
 cdef enum:
-    SLACK = 16  # heads are reserved at their longest
-    ROOM_KEPT = 1 << 20  # bytes that an emptied Out keeps; more than that lies in a bytes object
+    SLACK = 16  # headers are reserved at their maximum size
+    ROOM_KEPT = 1 << 20  # an emptied Out keeps this much; larger buffers are bytes objects
 
 
 cdef extern from "Python.h":
@@ -17,9 +17,9 @@ cdef extern from "Python.h":
 
 cdef struct Out:
     unsigned char* data
-    PyObject* whole  # the bytes object that `data` is in; NULL while there is little
+    PyObject* whole  # the bytes object that contains `data`, or NULL for a small buffer
     Py_ssize_t used
-    Py_ssize_t room  # bytes that `data` has
+    Py_ssize_t room  # the capacity of `data`
     Py_ssize_t limit  # bytes that `used` may have in the end; `SLACK` more while encoding
     bint full  # something was too long for `limit`
     bint is_command  # place[0] is the number of a word
@@ -51,7 +51,7 @@ cdef int grow(Out* out, Py_ssize_t size) except -1:
 
 
 cdef int grow_whole(Out* out, Py_ssize_t room) except -1:
-    """Let much lie in a bytes object, which `taken` hands out without a copy."""
+    """Grow into a bytes object, which `taken` can return without a copy."""
     cdef Py_ssize_t used = out.used
     cdef PyObject* whole = new_bytes(NULL, room)
     use_huge_pages(data_of(whole), <size_t> room)
@@ -82,7 +82,7 @@ cdef object taken(Out* out):
 
 
 cdef inline void drop(Out* out) noexcept:
-    """Give the memory back."""
+    """Free the buffer."""
     if out.whole == NULL:
         PyMem_Free(out.data)
     else:
@@ -105,7 +105,7 @@ cdef inline void empty(Out* out) noexcept:
 
 
 cdef str position(Out* out, int depth):
-    """Where the encoder is, as a prefix of its complaint."""
+    """The encoder's position, as the prefix of an error message."""
     cdef list parts = []
     cdef int level
     if out.is_command:
@@ -284,7 +284,7 @@ cdef int pack_sequence(Out* out, object items, int depth) except -1:
 
 
 cdef inline int pack_entry(Out* out, object key, object value, int depth) except -1:
-    """Append key and value of a dict; depth counts the containers around them, it is one."""
+    """Append a dict's key and value. `depth` counts the containers around them."""
     if PyUnicode_Check(key):
         pack_text(out, key, depth)
     elif PyBytes_Check(key):

@@ -1,5 +1,4 @@
-# Values of the data as one object each, with the bytes that a snapshot has of them. Included by
-# _entry.pyx; packed_value.h says what such an object is.
+# Stored values as single objects in snapshot encoding; see packed_value.h. Included by _entry.pyx.
 
 cdef extern from "packed_value.h":
     ctypedef struct packed_value:
@@ -41,7 +40,7 @@ def unpacked(value, /):
 
 
 def packed_has(value, bytes data not None, /):
-    """Whether these bytes, as of `packb`, are among those of a packed value."""
+    """Whether a packed value contains these bytes, which come from `packb`."""
     cdef packed_value* held = <packed_value*> value
     if kind_of(<PyObject*> value) != &packed_type:
         raise TypeError(f"{name_of(value)} is no packed value")
@@ -53,7 +52,7 @@ def packed_has(value, bytes data not None, /):
 cdef int pack_packed_item(
     Out* out, PyObject* key, const packed_value* value, PyObject* deadline
 ) except -1:
-    """`pack_item` for a short text as key and a packed value, which nobody holds."""
+    """`pack_item` for a short string key and a packed value, both borrowed."""
     put_byte(out, 0x94)
     put_text(out, text_data(key), text_size(key))
     put_unsigned(out, value.code)

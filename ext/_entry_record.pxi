@@ -8,7 +8,7 @@ KIND_COMMANDS = 2
 KIND_CONFIG = 3  # who the members are
 KIND_STATE = 16  # on disk only: term, vote, commit
 KIND_SEGMENT = 17  # on disk only: first record of a file
-KIND_RESET = 18  # on disk only: the log starts again behind a snapshot
+KIND_RESET = 18  # on disk only: the log restarts after a snapshot
 KIND_READ = 32  # ring only: a read index is known
 KIND_SNAPSHOT = 33  # ring only: install a snapshot
 KIND_READ_FAILED = 34  # ring only
@@ -21,9 +21,9 @@ cdef enum:
 
 
 def crc32c(data, uint32_t seed=0):
-    """CRC-32C of `data` behind bytes whose checksum is `seed`; a u32.
+    """The CRC-32C of `data`, continuing from the checksum `seed`.
 
-    So crc32c(b, crc32c(a)) == crc32c(a + b). Source: RFC 3720, appendix B.4.
+    So crc32c(b, crc32c(a)) == crc32c(a + b). See RFC 3720, appendix B.4.
     """
     cdef Py_buffer view
     PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)
@@ -34,10 +34,7 @@ def crc32c(data, uint32_t seed=0):
 
 
 def _crc32c_by(str way, data, uint32_t seed=0):
-    """One way of computing it, "table" or "hardware", whatever this CPU prefers; for tests.
-
-    The caller asks for "hardware" only where CRC32C_HARDWARE says so.
-    """
+    """For tests: compute the checksum by "table" or, if CRC32C_HARDWARE, by "hardware"."""
     cdef Py_buffer view
     PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)
     try:
@@ -51,7 +48,7 @@ def _crc32c_by(str way, data, uint32_t seed=0):
 @cython.final
 @cython.freelist(64)
 cdef class Header:
-    """The fields of a record's header, as they were read; nothing says that they are right."""
+    """The fields of a record's header, unverified."""
 
     cdef readonly uint32_t length
     cdef readonly uint32_t crc
@@ -103,9 +100,9 @@ cdef Header read_header(const unsigned char* at):
 
 
 def header(buffer, Py_ssize_t offset=0):
-    """The Header at `offset`; its checksum is not looked at.
+    """Read the Header at `offset`, without verifying the checksum.
 
-    Raises ProtocolError when fewer than HEADER_SIZE bytes are there.
+    Raises ProtocolError if there are fewer than HEADER_SIZE bytes.
     """
     cdef Py_buffer view
     PyObject_GetBuffer(buffer, &view, PyBUF_SIMPLE)
@@ -118,7 +115,7 @@ def header(buffer, Py_ssize_t offset=0):
 
 
 def verify(buffer, Py_ssize_t offset=0):
-    """Whether a whole record lies at `offset`: length, kind, version and checksum are right."""
+    """Whether the record at `offset` has a valid length, kind, version and checksum."""
     cdef Py_buffer view
     PyObject_GetBuffer(buffer, &view, PyBUF_SIMPLE)
     try:
@@ -133,7 +130,7 @@ cdef void seal_at(
     unsigned char* at, Py_ssize_t length, uint8_t kind, u64 index, u64 term, u64 time_ms,
     u64 origin, u64 start, u64 batch, uint32_t count,
 ) noexcept:
-    """Put the header before a payload that makes the record at `at` `length` bytes long."""
+    """Write the header of the `length`-byte record at `at`, whose payload is in place."""
     put_le(at, <u64> length, 4)
     put_le(at + 8, index, 8)
     put_le(at + 16, term, 8)
@@ -178,7 +175,7 @@ def seal(
 
 
 cdef Py_ssize_t commands_end(const unsigned char* data, Py_ssize_t size) except -1:
-    """Where the record at `data`, which must be one of commands, ends."""
+    """The length of the record at `data`, which must be a COMMANDS record."""
     if size < HEADER_BYTES:
         raise ProtocolError(f"{size} bytes are no record")
     cdef Py_ssize_t length = <Py_ssize_t> get_le(data, 4)
@@ -191,11 +188,10 @@ cdef Py_ssize_t commands_end(const unsigned char* data, Py_ssize_t size) except 
 
 @cython.final
 cdef class Commands:
-    """Commands of a COMMANDS record in pieces, for whoever uses up one before the next is made.
+    """Decodes a COMMANDS record a few commands at a time.
 
-    The record must not change meanwhile. Raises ProtocolError for another kind and, when it gets
-    there, where header and payload do not fit each other. The checksum is for whoever brought the
-    record; see `verify`.
+    The record must not change meanwhile. Raises ProtocolError for another kind of record, or on
+    finding that header and payload disagree. The caller checks the checksum; see `verify`.
     """
 
     cdef Py_buffer view
@@ -212,7 +208,7 @@ cdef class Commands:
         self.left = <Py_ssize_t> get_le(self.source.data + 56, 4)
 
     def __init__(self, record, /):
-        """`record` is a record of commands, which may have bytes behind it."""
+        """`record` is a COMMANDS record, and may be followed by other bytes."""
 
     def __dealloc__(self):
         if self.held:
@@ -285,10 +281,10 @@ cdef bint are_zeros(const unsigned char* at, Py_ssize_t size) noexcept:
 
 
 def records(buffer, Py_ssize_t start=0, Py_ssize_t align=8):
-    """Iterate over the sealed records from `start` on, each as bytes of its own.
+    """Iterate over the sealed records from `start` on, copying each.
 
-    The next record begins at the next multiple of `align` bytes from the last one's beginning.
-    Ends with the buffer or at zeros (KIND_NOTHING); raises ProtocolError at anything else that
-    is no whole record, and leaves `offset` of the iterator there.
+    Records are padded to a multiple of `align` bytes. Iteration stops at the end of the buffer or
+    at zeros (KIND_NOTHING). Any other invalid record raises ProtocolError, and leaves the
+    iterator's `offset` there.
     """
     return Records(buffer, start, align)

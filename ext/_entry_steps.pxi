@@ -1,11 +1,11 @@
-# A long value from its bytes, some elements at a time. Included by _entry.pyx.
+# Incremental decoding of a large value. Included by _entry.pyx.
 
 
 @cython.final
 cdef class Steps:
-    """`unpackb`, step by step: who does other work in between is not held up by a long value.
+    """`unpackb` in steps, so that the caller can do other work during a large value.
 
-    Elements are those of the list or dict itself; any other value is whole at once.
+    Only a top-level list or dict is split. Any other value is decoded at once.
     """
 
     cdef Py_buffer view
@@ -23,7 +23,7 @@ cdef class Steps:
         self.source.at = self.source.owed = self.left = 0
 
     def __init__(self, buffer, /):
-        """Of the one value that the whole of `buffer` holds. Raises ProtocolError, as `step`."""
+        """Start decoding the single value that fills `buffer`. Raises ProtocolError."""
         cdef int lead = self.source.data[0] if self.source.size else 0xC1
         if lead == 0xDC or lead == 0xDD:
             self.source.at = 1

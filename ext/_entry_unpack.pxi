@@ -1,8 +1,8 @@
-# Bytes to values, from anywhere. Included by _entry.pyx.
+# Decodes values from untrusted bytes. Included by _entry.pyx.
 #
-# Nothing is believed: a length is compared with the bytes that are left before anything of that
-# length is made, and `owed` counts the values that open containers still promise, each of which
-# takes a byte at least. So memory stays in proportion to the input, however it is nested.
+# Every length is checked against the remaining bytes before anything is allocated. `owed` counts
+# the values that open containers still expect, each of which needs at least one byte. Memory
+# therefore stays proportional to the input, however it is nested.
 
 
 cdef struct In:
@@ -42,7 +42,7 @@ cdef object take_bytes(In* source, Py_ssize_t size, Py_ssize_t lead_at):
 
 
 cdef object take_number(In* source, int lead, Py_ssize_t lead_at):
-    """The numbers behind leads 0xCA to 0xD3."""
+    """Read a number with a lead byte from 0xCA to 0xD3."""
     cdef int width
     cdef u64 bits
     cdef unsigned int half
@@ -125,7 +125,7 @@ cdef inline int take_entry(In* source, dict entries, int depth) except -1:
 
 
 cdef inline bint is_key(In* source) noexcept:
-    """Whether the next value is a str, bytes or int, or an end too early that `take` reports."""
+    """Whether the next value is a str, bytes or int. Truncation is left for the decoder."""
     cdef int lead
     if source.at >= source.size:
         return True
@@ -184,7 +184,7 @@ cdef object take_wide(In* source, int lead, int depth, Py_ssize_t lead_at):
 
 
 cdef object take_name(In* source):
-    """The first word of a command, which many have in common."""
+    """Read a command's name, using the cache of common names."""
     cdef const unsigned char* at = source.data + source.at
     cdef Py_ssize_t left = source.size - source.at
     cdef Py_ssize_t size

@@ -1,12 +1,11 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False, binding=False
-"""Redis' glob patterns, with a bound on how long all matching with one of them may take.
+"""Redis' glob patterns, with a limit on the total matching time per pattern.
 
-    *  any bytes      ?  one byte      [a-z] [^a]  one byte of these, or none of them      \\x  x
+    *  any bytes      ?  one byte      [a-z] [^a]  one byte in, or not in, a set      \\x  x
 
-A `*` gives its bytes back one at a time, and only the last one that was met: what an earlier one
-would take instead, a later one can take, too. So a word costs looks in proportion to itself times
-the pattern at most. That is too much for long words and long patterns (hours, for some MB each), so
-looks beyond a few at each byte of a word come out of a store that all words share.
+Only the most recent `*` backtracks, because it can absorb whatever an earlier one would have. A
+match therefore takes at most (word length * pattern length) steps. That is still hours if both have
+a few MB. So steps beyond a few per byte come out of a budget that all words share.
 """
 
 cimport cython
@@ -21,15 +20,14 @@ cdef extern from "Python.h":
     bint PyUnicode_IS_ASCII(object text)
 
 cdef enum:
-    LOOKS_PER_BYTE = 8  # of a word that cost nothing: work in proportion to the data is no harm
+    LOOKS_PER_BYTE = 8  # free steps per byte of a word; linear work is harmless
 
 
 @cython.final
 cdef class Glob:
     """The pattern of one command.
 
-    `spare` is how many looks (a nanosecond or two each) at characters of the pattern all its words
-    may cost beyond those in proportion to them.
+    `spare` is the shared budget of extra steps, which take a nanosecond or two each.
     """
 
     cdef bytes pattern
@@ -40,9 +38,9 @@ cdef class Glob:
         self.spare = spare
 
     def fits(self, str word not None, /):
-        """Whether the pattern matches the whole word, whose bytes are UTF-8 and escapes.
+        """Whether the pattern matches the whole word, encoded as UTF-8 with surrogateescape.
 
-        Raises CommandError when the looks are used up.
+        Raises CommandError when the budget is used up.
         """
         if PyUnicode_IS_ASCII(word):
             return search(self, PyUnicode_1BYTE_DATA(word), PyUnicode_GET_LENGTH(word))
@@ -56,7 +54,7 @@ cdef bint search(Glob glob, const unsigned char* word, Py_ssize_t size) except -
     cdef const unsigned char* pattern = <const unsigned char*> PyBytes_AS_STRING(glob.pattern)
     cdef Py_ssize_t length = PyBytes_GET_SIZE(glob.pattern)
     cdef Py_ssize_t place = 0, at = 0  # in the pattern, in the word
-    cdef Py_ssize_t behind = -1, taken = 0  # behind the last star; the word's bytes up to its end
+    cdef Py_ssize_t behind = -1, taken = 0  # where to resume after the last star, in both
     cdef long long free = LOOKS_PER_BYTE * (<long long> size + 1)
     cdef long long most = free + glob.spare, looks = 0
     cdef bint found = False
@@ -93,7 +91,7 @@ cdef bint fits_one(
     const unsigned char* pattern, Py_ssize_t length, unsigned char byte, Py_ssize_t* place,
     long long* looks,
 ) noexcept:
-    """Whether what stands at `place` takes that byte; if so, `place` is behind it then."""
+    """Match one byte against the element at `place`, and on success move `place` past it."""
     cdef unsigned char char = pattern[place[0]]
     if char == b"?":
         place[0] += 1
@@ -115,7 +113,7 @@ cdef bint fits_class(
     const unsigned char* pattern, Py_ssize_t length, unsigned char byte, Py_ssize_t* place,
     long long* looks,
 ) noexcept:
-    """The same for `[...]`; one that is not closed ends with the pattern."""
+    """Like `fits_one`, for `[...]`. An unclosed class runs to the end of the pattern."""
     cdef Py_ssize_t at = place[0] + 1
     cdef bint negated = at < length and pattern[at] == b"^"
     cdef bint found = False

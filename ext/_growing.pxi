@@ -1,8 +1,8 @@
-# A dict that gets a larger table in steps, before Python would make one at once (dict_growth.h).
+# A dict that grows its table incrementally, before Python would do it at once (dict_growth.h).
 #
-# Example: a node is loaded with ten million keys. At 4.9 million the table has one free place for
-# seven taken ones. From then on each entry of the log that brings 100 keys has 3,200 places indexed
-# for the next table, and at 5.1 million keys it takes the place of the old one.
+# For example, a node is loaded with ten million keys. At 4.9 million, the table is 7/8 full. From
+# then on, each log entry that adds 100 keys also indexes 3,200 positions for the next table. At 5.1
+# million keys, the new table replaces the old one.
 
 cdef extern from "dict_growth.h":
     ctypedef struct dict_growth:
@@ -19,7 +19,7 @@ cdef extern from "dict_growth.h":
     void dict_growth_end(dict_growth* growth) noexcept
 
 cdef enum:
-    GROWN_MIN = 1 << 18  # keys; to enlarge a smaller table takes Python some 30 ms
+    GROWN_MIN = 1 << 18  # keys; Python resizes a smaller table in about 30 ms
     STEPS_MIN = 1024  # at a time
     STEPS = 32  # for each new key
     STEPS_MAX = 100_000  # some milliseconds
@@ -28,11 +28,11 @@ layout_holds = dict_growth_check()
 
 
 cdef class Growing(dict):
-    """See above. Who changes it by other ways than `put` and `drop` calls `stay` before."""
+    """Call `stay` before changing this dict by any means other than `put` and `drop`."""
 
     cdef dict_growth growth
-    cdef Py_ssize_t places  # that were taken at the last step
-    cdef Py_ssize_t gaps  # among them: keys that were removed
+    cdef Py_ssize_t places  # positions in use at the last step
+    cdef Py_ssize_t gaps  # how many of those are deleted keys
 
     def __dealloc__(self):
         dict_growth_end(&self.growth)
@@ -73,8 +73,9 @@ cdef class Growing(dict):
         return dict_places(self) - PyDict_Size(self)
 
     def grow(self, Py_ssize_t keys_min=GROWN_MIN, /):
-        """A step towards a larger table if this one is nearly full. Call it again and again, when
-        nothing else uses this dict.
+        """Take a step towards a larger table if this one is nearly full.
+
+        Call this regularly, while nothing else is using the dict.
         """
         cdef Py_ssize_t places, new
         if PyDict_Size(self) < keys_min:

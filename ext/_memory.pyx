@@ -34,10 +34,10 @@ cdef extern from "dict_layout.h":
 
 
 cdef enum:
-    POOLS_LOOKED_AT = 2048  # more make it slower, and the result better than about 1 %
+    POOLS_LOOKED_AT = 2048  # enough for an estimate within about 1 %
     PLACES_FIRST = 1 << 12
     PLACES_MAX = 1 << 24
-    TRIES = 8  # for each key, to hit one between gaps
+    TRIES = 8  # attempts per key to find a position that is not a gap
     COUNT_FIRST = 5  # of a key that was used once, as in Redis
     COUNT_MAX = 255
     COUNT_FACTOR = 10
@@ -70,7 +70,7 @@ def release(size_t pools_max, /):
 
 
 cdef class Dice:
-    """Quick random numbers, for what no other node has to know."""
+    """Fast random numbers that need not agree between nodes."""
 
     cdef uint64_t _state
 
@@ -84,14 +84,14 @@ cdef class Dice:
         return self._state >> 11
 
     cdef bint falls(self, uint64_t sides) noexcept:
-        """True once in so many times."""
+        """True with a probability of 1 / `sides`."""
         return self.draw() % sides == 0
 
 
 cdef class Uses:
-    """When keys were last used or, with `counts`, about how often.
+    """When keys were last used or, with `counts`, roughly how often.
 
-    `now` is a number that grows, and may not be 0. With `counts` each step takes one off.
+    `now` is an increasing, nonzero number. With `counts`, each increment decays all counts by one.
     """
 
     cdef uint32_t* _places
@@ -115,11 +115,11 @@ cdef class Uses:
 
     @property
     def places(self):
-        """How many there are."""
+        """The number of slots."""
         return self._size
 
     def fit(self, Py_ssize_t keys):
-        """Have at least a place for each of so many keys, up to a bound; what is known is kept."""
+        """Grow to one slot per key, up to a limit, keeping the recorded uses."""
         cdef Py_ssize_t size = self._size, at
         cdef uint32_t* places
         while size < keys and size < PLACES_MAX:
@@ -128,7 +128,7 @@ cdef class Uses:
             return
         places = <uint32_t*> calloc(size, sizeof(uint32_t))
         if places == NULL:
-            return  # it goes on with fewer
+            return  # carry on with fewer slots
         for at in range(size):
             places[at] = self._places[at & (self._size - 1)]
         free(self._places)
@@ -150,29 +150,29 @@ cdef class Uses:
         return 0
 
     cdef uint32_t _count(self, uint32_t place) noexcept:
-        """How often, less one for each time that `now` has grown since."""
+        """A slot's count, minus one for each increment of `now` since its last use."""
         cdef uint32_t count = place & COUNT_MAX, passed = (self.now & 0xffffff) - (place >> 8)
         return count - passed if passed < count else 0
 
     def used(self, key, /):
-        """A key was used now."""
+        """Record a use of `key`."""
         self.touch(key)
 
     def worth(self, key, /):
-        """The larger, the later or the more often it was used; 0 where nobody knows."""
+        """A score that rises with recency or frequency of use; 0 if unknown."""
         cdef uint32_t place = self._places[PyObject_Hash(key) & (self._size - 1)]
         return self._count(place) if self.counts else place
 
 
 cdef class Using:
-    """What runs in place of a handler: it notes that the keys of a command were used."""
+    """Wraps a handler, and records the use of each command's keys."""
 
     cdef object _function
     cdef object _keys_of
     cdef Uses _uses
 
     def __cinit__(self, function, Uses uses not None, keys_of):
-        """`keys_of` the words of a command are its keys; None: the one behind its name."""
+        """`keys_of(words)` returns a command's keys. None means its first argument."""
         self._function = function
         self._keys_of = keys_of
         self._uses = uses
@@ -186,12 +186,12 @@ cdef class Using:
                 for key in self._keys_of(words):
                     self._uses.touch(key)
         except Exception:
-            pass  # what a command has answered does not depend on what is known here
+            pass  # bookkeeping must never change a command's answer
         return value
 
 
 def sample(object data, Py_ssize_t count, Dice dice not None, /):
-    """So many random keys of a dict, some maybe twice. Only strings; none where there are none."""
+    """Draw `count` random str keys, with replacement. Returns [] if there are none."""
     cdef list found = [], known
     cdef PyObject* key
     cdef Py_ssize_t places, tries

@@ -1,11 +1,9 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
-"""The pen: it writes to files while the interpreter does something else.
+"""The pen: a native thread that writes the log while the interpreter does other work.
 
-A thread of Python's would have to take the interpreter's lock to begin, between its system calls
-and to report; each time it and the loop wait for each other. The pen's thread is handed bytes,
-writes and syncs them in one system call where the system can, and rings a bell.
-
-It decides nothing: not what is written, nor whether a failed write may be tried again.
+A Python thread would need the GIL to start, between its system calls and to report back, and would
+contend with the loop each time. The pen's thread receives bytes, writes and syncs them (in one
+system call if possible), and rings a doorbell. The caller decides what to write and when to retry.
 """
 
 cimport cython
@@ -39,17 +37,17 @@ cdef extern from "pen_thread.h" nogil:
 
 
 def passes_cache(int fd, /):
-    """Whether a pen with `blank_behind` writes this file past the page cache, where it syncs."""
+    """Whether a pen with `blank_behind` bypasses the page cache for synced writes to this file."""
     return bool(pen_can_fuse(fd) and direct_is_possible(fd))
 
 
 @cython.final
 cdef class Pen:
-    """One write at a time, off the caller's thread. The methods are for one thread, except `wait`.
+    """Performs one write at a time in the background. Only `wait` is thread-safe.
 
-    `bell` is an eventfd that is rung when a write is done; it stays the caller's and must live
-    longer than the pen. `blank_behind` says that files hold nothing but zeros behind what is
-    written synced: then whole blocks may be written, past the page cache, where the system can.
+    `bell` is an eventfd that is rung after each write. The caller owns it, and it must outlive the
+    pen. `blank_behind` promises that only zeros follow each synced write in the file. That allows
+    writing whole blocks with direct I/O, if the system supports it.
     """
 
     cdef pen* _pen
@@ -69,10 +67,10 @@ cdef class Pen:
     # pen in a process.
 
     def write(self, int fd, bytes data not None, off_t offset, bint synced):
-        """Begin to write all of `data` at `offset`; `synced`: it is durable when that is done.
+        """Start writing `data` at `offset`, durably if `synced`.
 
-        Only these bytes are synced, not what was written to the file before. Raises
-        InvariantError while a write is under way or not yet taken.
+        Only these bytes are synced, not earlier writes to the file. Raises InvariantError if the
+        previous write is still running or its result has not been taken.
         """
         if self._alive() != PEN_IDLE:
             raise InvariantError("one write at a time")
@@ -82,7 +80,7 @@ cdef class Pen:
         )
 
     def write_here(self, int fd, bytes data not None, off_t offset, bint synced):
-        """As `write`, on the calling thread, which waits for it; no bell is rung."""
+        """Like `write`, but on the calling thread and without ringing the bell."""
         if self._alive() != PEN_IDLE:
             raise InvariantError("one write at a time")
         cdef pen* p = self._pen
@@ -93,10 +91,10 @@ cdef class Pen:
             pen_do(p, fd, start, length, offset, synced)
 
     def take(self):
-        """How long the finished write took, in microseconds.
+        """Collect the finished write, and return its duration in microseconds.
 
-        Raises OSError if it failed: then nobody knows which bytes arrived, and which are durable.
-        Raises InvariantError when no write is finished.
+        Raises OSError if it failed, in which case any part of it may be written or durable. Raises
+        InvariantError if no write has finished.
         """
         if self._alive() != PEN_DONE:
             raise InvariantError("no write is finished")
@@ -109,7 +107,7 @@ cdef class Pen:
         return took_us
 
     def wait(self, double seconds):
-        """Wait until no write is under way; False: not within `seconds`. Any thread."""
+        """Wait until no write is running. Returns False on a timeout. Any thread."""
         cdef pen* p = self._pen
         cdef int is_over
         self._alive()
@@ -118,7 +116,7 @@ cdef class Pen:
         return bool(is_over)
 
     def stop(self, double seconds):
-        """End the thread behind the write under way; False: not within `seconds`."""
+        """Stop the thread after the current write. Returns False on a timeout."""
         cdef pen* p = self._pen
         cdef int is_over
         self._alive()

@@ -1,9 +1,8 @@
 # cython: language_level=3, autotestdict=False
-"""Majorities: which index a majority holds, and whether a vote is decided.
+"""Majority arithmetic: which index a majority holds, and whether a vote is decided.
 
-It decides nothing but arithmetic. Who is a voter, and whether an entry of an older term may be
-committed by counting (it may not, thesis section 3.6.2), is the business of the rules.
-Invariant: any two majorities of the same voters share a voter, so a majority of n is n // 2 + 1.
+The Raft core decides who votes, and that an entry of an older term is never committed by counting
+(thesis section 3.6.2). A majority of n is n // 2 + 1, so any two majorities share a voter.
 """
 
 from pyraft_fast.errors import InvariantError

@@ -1,14 +1,13 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False, binding=False
-"""Members in the order of their scores: the sorted list that sorted sets look places up in.
+"""The sorted list behind sorted sets: members ordered by score, and then by their bytes.
 
-A member is kept as its byte text (one character per byte, see worker/words.py), an ASCII member as
-itself. The order is by score, then by bytes. Entries lie in runs of at most RUN_MAX, a run's scores
-as plain doubles and its byte texts in a list beside them, so an entry costs 16 bytes and a search
-reads few lines of memory.
+A member is stored as its byte text (one character per byte, see worker/words.py), which for ASCII
+is the member itself. Entries are kept in runs of at most RUN_MAX. Each run has an array of doubles
+and a parallel list of texts, so an entry costs 16 bytes and a search touches few cache lines. There
+is no map from members to scores: callers pass the score.
 
-It decides where entries lie. It refuses to know which score a member has: whoever asks says it.
-Invariants: no run is empty; `keys[i]` is as long as `runs[i].count`; what fails (for want of
-memory) has changed nothing, since every step that may fail comes before the first that changes.
+No run is empty, and `keys[i]` has `runs[i].count` items. An operation that runs out of memory
+changes nothing, because all steps that can fail come before the first change.
 """
 
 cimport cython
@@ -43,10 +42,10 @@ include "_ranks_changes.pxi"
 @cython.final
 @cython.no_gc  # texts refer to nothing, so there are no cycles
 cdef class Ranks:
-    """(member, score) lowest first; Ranks(items) takes any order. Scores are never NaN.
+    """(member, score) pairs in ascending order. The constructor accepts them in any order.
 
-    Members are exactly `str`, else TypeError; a NaN is a ValueError. Places count from 0; ranges
-    of places are cut to what is there, as those of lists are.
+    A member that is not exactly a `str` raises TypeError, and a NaN score raises ValueError. Places
+    count from 0, and ranges are clamped like list slices.
     """
 
     cdef Run* runs
@@ -54,7 +53,7 @@ cdef class Ranks:
     cdef Py_ssize_t runs_room
     cdef Py_ssize_t size
     cdef list keys  # for each run the byte texts of its members
-    cdef bint busy  # changing: an allocation may run a finalizer, which must not change it, too
+    cdef bint busy  # guards against a finalizer that changes the list during a change
 
     def __cinit__(self, items=(), /):
         self.keys = []
@@ -69,7 +68,7 @@ cdef class Ranks:
         PyMem_Free(self.runs)
 
     def add(self, member, double score, /):
-        """Put an entry in, behind its equals."""
+        """Insert an entry after any equal ones."""
         cdef Spot spot
         key = byte_text(member)
         begin_change(self, score)
@@ -79,7 +78,7 @@ cdef class Ranks:
             self.busy = False
 
     def remove(self, member, double score, /):
-        """Take an entry out. Raises ValueError when it is not there."""
+        """Remove an entry. Raises ValueError if it is missing."""
         cdef Spot spot
         key = byte_text(member)
         begin_change(self, score)
@@ -90,7 +89,7 @@ cdef class Ranks:
             self.busy = False
 
     def move(self, member, double old, double score, /):
-        """Give an entry another score. Raises ValueError when it is not there."""
+        """Change an entry's score. Raises ValueError if it is missing."""
         key = byte_text(member)
         valid(old)
         begin_change(self, score)
@@ -119,7 +118,7 @@ cdef class Ranks:
         try:
             PySlice_AdjustIndices(self.size, &start, &stop, 1)
             count = max(stop - start, 0)
-            removed = <object>count  # made before the change: it may fail
+            removed = <object>count  # allocate before the change, since this may fail
             if not count:
                 return removed
             first, last = spot_of(self, start), spot_of(self, stop - 1)
@@ -136,7 +135,7 @@ cdef class Ranks:
         return walked(self, start, stop, backwards, AS_PAIRS)
 
     def flat(self, Py_ssize_t start, Py_ssize_t stop, bint backwards=False, /):
-        """The same as one list: member, score, member, score ..."""
+        """Like `pairs`, as one flat list: member, score, member, score ..."""
         return walked(self, start, stop, backwards, IN_TURN)
 
     def members(self, Py_ssize_t start, Py_ssize_t stop, bint backwards=False, /):
@@ -159,7 +158,7 @@ cdef class Ranks:
     def place_of_key(self, key, bint above, /):
         """The first place whose byte text is at least `key`, or greater if `above`.
 
-        Meaningful only where all scores are alike. ValueError for what is no byte text.
+        Meaningful only if all scores are equal. Raises ValueError if `key` is not a byte text.
         """
         exact(key)
         if PyUnicode_KIND(<PyObject*>key) != 1:
@@ -169,7 +168,7 @@ cdef class Ranks:
         return place_of(self, find(self, <PyObject*>key, self.runs[0].scores[0], above))
 
     def copy(self, /):
-        """Another list of the same entries."""
+        """Return a copy."""
         cdef Ranks twin = Ranks()
         cdef Py_ssize_t at
         begin_change(self, 0)
@@ -184,7 +183,7 @@ cdef class Ranks:
         return self.size
 
     def __getitem__(self, Py_ssize_t place):
-        """What sorts at `place`: (score, byte text)."""
+        """The sort key at `place`: (score, byte text)."""
         cdef Spot spot = spot_of(self, inside(self, place))
         return self.runs[spot.run].scores[spot.at], <object>key_at(self, spot.run, spot.at)
 
@@ -192,7 +191,7 @@ cdef class Ranks:
         return Ranks, (self.pairs(0, self.size),)
 
     def __sizeof__(self):
-        """Its bytes without those of the texts."""
+        """The size in bytes, excluding the strings."""
         cdef Py_ssize_t at
         cdef Py_ssize_t total = Ranks.__basicsize__ + self.runs_room * sizeof(Run)
         for at in range(self.runs_count):

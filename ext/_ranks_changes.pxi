@@ -1,4 +1,4 @@
-# What changes a list: entries put in and taken out, runs split and joined. Included by _ranks.pyx.
+# Inserting and removing entries, and splitting and joining runs. Included by _ranks.pyx.
 
 
 cdef int begin_change(Ranks ranks, double score) except -1:
@@ -10,7 +10,7 @@ cdef int begin_change(Ranks ranks, double score) except -1:
 
 
 cdef int fill(Ranks ranks, list entries) except -1:
-    """Take sorted (score, byte text) into the empty list."""
+    """Fill an empty list from sorted (score, byte text) pairs."""
     cdef Py_ssize_t start, count
     for start in range(0, len(entries), RUN_FILLED):
         part = entries[start:start + RUN_FILLED]
@@ -24,7 +24,7 @@ cdef int fill(Ranks ranks, list entries) except -1:
 
 
 cdef int add_run(Ranks ranks, list keys, const Run* run) except -1:
-    """Put a copy of another list's run behind all others."""
+    """Append a copy of another list's run."""
     open_run(ranks, ranks.runs_count, keys, run.count)
     own = &ranks.runs[ranks.runs_count - 1]
     memcpy(own.scores, run.scores, run.count * sizeof(double))
@@ -58,7 +58,7 @@ cdef int open_run(Ranks ranks, Py_ssize_t at, list keys, Py_ssize_t count) excep
 
 
 cdef int insert(Ranks ranks, str key, double score, Spot* spot) except -1:
-    """Put an entry in; `spot` becomes where it is."""
+    """Insert an entry, and set `spot` to its position."""
     cdef Run* run
     spot[0] = find(ranks, <PyObject*>key, score, True)
     if not ranks.size:
@@ -82,9 +82,9 @@ cdef int insert(Ranks ranks, str key, double score, Spot* spot) except -1:
 
 
 cdef int split(Ranks ranks, Spot* spot) except -1:
-    """Make two runs of a full one; `spot` stays at the same entry.
+    """Split a full run, keeping `spot` on the same entry.
 
-    Who adds at one end of the list leaves full runs behind.
+    At either end of the list the split is uneven, so that sequential inserts leave full runs.
     """
     cdef Py_ssize_t at = spot.run
     cdef Py_ssize_t count = ranks.runs[at].count
@@ -112,7 +112,7 @@ cdef int shift(Ranks ranks, str key, double old, double score) except -1:
     cdef Spot there, spot
     cdef Py_ssize_t runs = ranks.runs_count
     seek(ranks, key, old, &spot)
-    own = <str>key_at(ranks, spot.run, spot.at)  # shared with whoever added it
+    own = <str>key_at(ranks, spot.run, spot.at)  # reuse the stored string
     insert(ranks, own, score, &there)
     if ranks.runs_count != runs:
         spot = find(ranks, <PyObject*>own, old, False)
@@ -183,7 +183,7 @@ cdef void close_runs(Ranks ranks, Py_ssize_t start, Py_ssize_t stop) noexcept:
 
 
 cdef int tidy(Ranks ranks, Py_ssize_t at) except -1:
-    """Join a small run to a neighbour that is small, too; without memory, some other time."""
+    """Merge a small run with a small neighbour. Skipped if memory is short."""
     cdef Py_ssize_t count = ranks.runs[at].count
     if count > RUN_SMALL:
         return 0

@@ -1,4 +1,4 @@
-# Where entries lie: searches, and places turned to and fro. Included by _ranks.pyx.
+# Searches, and conversion between places and positions in runs. Included by _ranks.pyx.
 
 
 cdef PyObject* key_at(Ranks ranks, Py_ssize_t run, Py_ssize_t at) noexcept:
@@ -6,14 +6,14 @@ cdef PyObject* key_at(Ranks ranks, Py_ssize_t run, Py_ssize_t at) noexcept:
 
 
 cdef bint is_passed(Ranks ranks, Py_ssize_t run, Py_ssize_t at, PyObject* key, bint above) noexcept:
-    """Whether an entry with the score that is sought lies before what is sought."""
+    """Whether an entry with an equal score sorts before the search key."""
     return above if key is NULL else is_before(key_at(ranks, run, at), key, above)
 
 
 cdef Spot find(Ranks ranks, PyObject* key, double score, bint above) noexcept:
-    """The first entry not before (score, key), or behind it if `above`; else behind the last.
+    """The first entry at or, with `above`, after (score, key). If there is none, the end.
 
-    Without a key whatever has the score is alike.
+    Without a key, all entries with that score compare equal.
     """
     cdef Spot spot
     cdef Py_ssize_t low = 0, high = ranks.runs_count, middle
@@ -69,11 +69,11 @@ cdef Py_ssize_t place_of(Ranks ranks, Spot spot) noexcept:
 
 
 cdef Spot spot_of(Ranks ranks, Py_ssize_t place) noexcept:
-    """Where a place is that there is."""
+    """The position of a valid place."""
     cdef Spot spot
     cdef Py_ssize_t from_end = ranks.size - place
     spot.run, spot.at = ranks.runs_count - 1, place
-    if from_end <= ranks.runs[spot.run].count:  # as for the highest
+    if from_end <= ranks.runs[spot.run].count:  # a shortcut for the highest ranks
         spot.at = ranks.runs[spot.run].count - from_end
         return spot
     spot.run = 0
@@ -84,7 +84,7 @@ cdef Spot spot_of(Ranks ranks, Py_ssize_t place) noexcept:
 
 
 cdef Py_ssize_t inside(Ranks ranks, Py_ssize_t place) except -1:
-    """A place that there is; negative ones count from the end. Raises IndexError."""
+    """Validate a place, counting negative ones from the end. Raises IndexError."""
     if place < 0:
         place += ranks.size
     if not 0 <= place < ranks.size:
@@ -93,7 +93,7 @@ cdef Py_ssize_t inside(Ranks ranks, Py_ssize_t place) except -1:
 
 
 cdef bint is_there(Ranks ranks, Spot* spot) noexcept:
-    """Step over the end of a run; False behind the last, as after a change meanwhile."""
+    """Move on at the end of a run. Returns False past the last, if the list has shrunk."""
     if spot.run < ranks.runs_count and spot.at >= ranks.runs[spot.run].count:
         spot.run, spot.at = spot.run + 1, 0
     return spot.run < ranks.runs_count
@@ -109,14 +109,14 @@ cdef object member_at(Ranks ranks, Spot spot):
 
 
 cdef list walked(Ranks ranks, Py_ssize_t start, Py_ssize_t stop, bint backwards, int form):
-    """What lies at places `start` <= i < `stop`: members with or without their scores."""
+    """The members from `start` up to `stop`, with or without their scores."""
     cdef Spot spot
     cdef list out = []
     PySlice_AdjustIndices(ranks.size, &start, &stop, 1)
     if start < stop:
         spot = spot_of(ranks, start)
         while start < stop and is_there(ranks, &spot):
-            if form == IN_TURN and backwards:  # turned round below
+            if form == IN_TURN and backwards:  # reversed below
                 out.append(ranks.runs[spot.run].scores[spot.at])
             out.append(pair_at(ranks, spot) if form == AS_PAIRS else member_at(ranks, spot))
             if form == IN_TURN and not backwards:

@@ -1,9 +1,9 @@
 # What entries are made of: byte texts, scores, and the memory of one run. Included by _ranks.pyx.
 
 cdef enum:
-    RUN_MAX = 256  # entries; larger ones add and pop more slowly, ranks of millions faster
-    RUN_FILLED = 192  # what a new list puts in a run, so that the next entries find room
-    RUN_SMALL = 64  # at most so many look for a neighbour to join
+    RUN_MAX = 256  # larger runs slow down adds and pops, and speed up ranks in huge sets
+    RUN_FILLED = 192  # the initial fill, which leaves room for inserts
+    RUN_SMALL = 64  # a run this small tries to merge with a neighbour
     JOINED_MAX = 128  # far from RUN_MAX, so that splits and joins do not chase each other
     ROOM_MIN = 4
 
@@ -13,7 +13,7 @@ cdef enum:  # how entries are shown
     IN_TURN
 
 cdef struct Run:
-    double last  # scores[count - 1], to be had without following the pointer
+    double last  # scores[count - 1], cached to avoid following the pointer
     double* scores
     Py_ssize_t count
     Py_ssize_t room
@@ -91,7 +91,7 @@ cdef void give_back(Run* run) noexcept:
 
 
 cdef void erase(Run* run, Py_ssize_t at, Py_ssize_t count) noexcept:
-    """Close the gap of `count` scores; some are left."""
+    """Remove `count` scores at `at`. At least one must remain."""
     run.count -= count
     memmove(run.scores + at, run.scores + at + count, (run.count - at) * sizeof(double))
     run.last = run.scores[run.count - 1]

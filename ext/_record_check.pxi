@@ -1,6 +1,6 @@
-# Is this a whole record? Included by every module that reads records.
+# Record validation, included by every module that reads records.
 #
-# The includer has crc32c.h and entry_bytes.h, and has called crc32c_setup().
+# That module must declare crc32c.h and entry_bytes.h, and call crc32c_setup().
 
 cdef enum:
     HEADER_BYTES = 64

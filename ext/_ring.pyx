@@ -1,20 +1,20 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
-"""A ring of records in shared memory, for one writing and one reading process.
+"""A ring buffer of records in shared memory, for one writing and one reading process.
 
-It decides where bytes lie, when they may be seen and when they may be overwritten, and who has to
-be woken. It refuses to know what a record means, and it never waits: a full ring says no, an empty
-one yields nothing. The kernel frees the memory when both processes are gone.
+The ring manages space and visibility, and says which side must be woken. It treats records as
+opaque and never blocks: a full ring refuses, and an empty one returns nothing. The kernel frees the
+memory when both processes have exited.
 
-Page 0 holds the control words (ring_atomics.h), then comes the data area: frames, 8-aligned, of
-u32 length, u32 flags, bytes. A frame lies in one piece, so that it can be handed out in place;
-where it would reach past the end, a PAD frame fills the rest. A record whose frame passes a quarter
-of the ring travels as FIRST, MIDDLE ..., LAST and may be larger than the ring. Beside the frames
-hangs a notice: three words of the writer, the newest only, which the reader looks at when it likes.
+Page 0 holds the control words (ring_atomics.h). The data area holds 8-byte aligned frames of u32
+length, u32 flags and the bytes. Frames are contiguous, so that they can be read in place; a PAD
+frame fills the end if the next would wrap. A record above a quarter of the ring is split into
+FIRST, MIDDLE ... and LAST frames, and may be larger than the ring. There is also a notice: the
+writer's latest three words, which the reader can look up at any time.
 
-Invariants: tail <= head <= tail + size; all positions are multiples of 8 and only grow; between
-tail and head lie whole frames. Whatever is read from the shared page is checked against them, and
-lengths are read once: a mad process on the other side costs an InvariantError, not a wild read. The
-file is sealed against shrinking, so access cannot fault either.
+At all times tail <= head <= tail + size, with whole frames between them. Positions are multiples of
+8 and only grow. Shared values are checked against these rules, and lengths are read once, so a
+faulty process causes an InvariantError rather than a wild read. The file is sealed against
+shrinking, so accesses cannot fault either.
 """
 
 cimport cython
@@ -71,7 +71,7 @@ cdef enum:
     POISON = 0xDB
 
 cdef uint64_t MAGIC = 0x676E697274666172  # "raftring" in memory
-cdef uint64_t SIZE_MAX = 1 << 31  # the waiting writer's wish must fit 32 bits
+cdef uint64_t SIZE_MAX = 1 << 31  # `writer_waits` has 32 bits
 
 DEBUG = bool(RING_DEBUG)
 SIZE_MIN = 4096
@@ -103,12 +103,11 @@ cdef int _check_layout(_Mapping mapping) except -1:
 
 @cython.final
 cdef class Ring:
-    """One side of a ring. A process uses either the writing or the reading half of it.
+    """One side of a ring, used either for writing or for reading. Not thread-safe.
 
-    Views that `take` returned must not be looked into after `release`: the writer overwrites
-    their bytes (debug builds poison them at once). `close` may come while views exist; the memory
-    stays until they are gone. After a fork the copy in the new process refuses all but `close`.
-    Not for several threads at once.
+    Views from `take` are invalid after `release`, because the writer overwrites their bytes (debug
+    builds poison them at once). After `close`, the memory stays mapped until all views are gone. In
+    a forked child, every method but `close` raises.
     """
 
     cdef _Mapping _mapping
@@ -171,9 +170,10 @@ cdef class Ring:
 
     @staticmethod
     def attach(fd, /):
-        """The other side of the ring in `fd`, which stays the caller's (it is duplicated).
+        """Open the other side of the ring in `fd`.
 
-        Raises InvariantError when this is no ring, or one that could still shrink.
+        The caller keeps `fd`, which is duplicated. Raises InvariantError if it is not a ring or is
+        not sealed against shrinking.
         """
         own = fcntl.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, 3)
         try:
@@ -195,7 +195,7 @@ cdef class Ring:
         return self._size
 
     def stats(self):
-        """What this side has done, since it was made; `used` is in bytes, the rest counts."""
+        """This side's counters. `used` is in bytes."""
         self._alive()
         used = ring_load_position(&self._control.head) - ring_load_position(&self._control.tail)
         return {
@@ -208,7 +208,7 @@ cdef class Ring:
         }
 
     def close(self):
-        """Give the descriptor and the mapping back; the latter once no view needs it any more."""
+        """Close the descriptor. The memory is unmapped once no view needs it."""
         self._control = NULL
         self._data = NULL
         self._view = None
@@ -229,12 +229,12 @@ cdef class Ring:
     # The writing half
 
     def publish(self, record, /):
-        """Put one record in; True when it is in whole.
+        """Write one record, and return whether all of it is in the ring.
 
-        False means that there is no room now; the reader will ask for a wake-up then. A large
-        record may be in partly: call again with the same object, and no other, until True.
-        Raises InvariantError for an empty or oversized record, another one in between, or a
-        corrupt control page.
+        After False, the reader will wake the writer when there is room. A large record may be
+        partly written, so keep calling with the same object until the result is True. Raises
+        InvariantError for an empty or oversized record, a different one in between, or a corrupt
+        control page.
         """
         self._alive()
         cdef Py_buffer buffer
@@ -264,7 +264,7 @@ cdef class Ring:
         return whole
 
     def wake_needed(self):
-        """Whether the reader sleeps and must be woken now; asked after publishing, once a turn."""
+        """Whether the reader is asleep and must be woken. Call once per turn, after publishing."""
         self._alive()
         ring_fence()
         if ring_load_flag(&self._control.reader_sleeps) == 0:
@@ -275,11 +275,11 @@ cdef class Ring:
         return True
 
     def post(self, uint64_t first, uint64_t second, uint64_t third, /):
-        """Put three words in the place of those on the notice, for the reader to see together."""
+        """Replace the three words of the notice atomically."""
         self._alive()
         cdef uint64_t[3] words = [first, second, third]
         ring_write_notice(self._control, words)
-        ring_fence()  # before anybody is told of what they stand for
+        ring_fence()  # visible before any message that depends on them
 
     def hear(self, uint64_t count, /):
         """Say that this process has read `count` more bytes from the pipe beside the ring."""
@@ -303,7 +303,7 @@ cdef class Ring:
         return 1
 
     cdef int _put(self, uint32_t flags, const unsigned char* data, uint64_t length) except -1:
-        """Write one frame, behind a PAD where it would not lie in one piece; 0: no room."""
+        """Write one frame, after a PAD if it would wrap. Returns 0 if there is no room."""
         cdef uint64_t frame = FRAME_BYTES + align8(length)
         cdef uint64_t at = self._head & (self._size - 1)
         cdef uint64_t contiguous = self._size - at
@@ -325,8 +325,11 @@ cdef class Ring:
         header[1] = flags
 
     cdef int _make_room(self, uint64_t need) except -1:
-        """1 when `need` bytes are free. Else the reader is asked to tell when half the ring is:
-        asking for the first free byte would wake this process for every record."""
+        """Return 1 if `need` bytes are free.
+
+        Otherwise ask to be woken when half the ring is free. Asking for less would wake this
+        process for every record.
+        """
         if self._size - (self._head - self._tail_seen) < need:
             self._look_at_tail()
             if self._size - (self._head - self._tail_seen) < need:
@@ -353,12 +356,12 @@ cdef class Ring:
     # The reading half
 
     def take(self, Py_ssize_t bytes_max, /):
-        """Records that have come, in order: at least one frame if any, then up to `bytes_max`.
+        """Read at least one frame if there is any, and then up to `bytes_max` bytes of records.
 
-        Whole ones are views into the ring, valid until `release`; large ones are bytes. The list
-        may be empty though there was something: a part of a large record. So call `release`
-        after each take, or the writer may wait for ever. Raises InvariantError at a corrupt
-        frame or control page, after the good records before it were handed out.
+        Small records are views into the ring, valid until `release`. Large ones are copied. The
+        list may be empty after consuming part of a large record, so always call `release`, or the
+        writer may wait forever. Corruption raises InvariantError, once the good records before it
+        have been returned.
         """
         self._alive()
         cdef list records = []
@@ -376,7 +379,7 @@ cdef class Ring:
         return records
 
     def release(self):
-        """Give back the room of all that was taken; True: the writer waits, wake it now."""
+        """Free the space of all taken frames. Returns whether the writer must be woken."""
         self._alive()
         cdef uint64_t free
         cdef uint32_t wanted
@@ -410,9 +413,10 @@ cdef class Ring:
         return ring_load_position(&self._control.heard)
 
     def sleep(self):
-        """Announce that this side sleeps; False when something has come: take again instead.
+        """Announce that the reader will sleep.
 
-        Raises InvariantError when taken room was not released: the writer could be waiting for it.
+        Returns False if it should take records instead. Raises InvariantError if taken space was
+        not released, since the writer may be waiting for it.
         """
         self._alive()
         if self._taken != self._tail:

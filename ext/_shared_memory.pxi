@@ -1,5 +1,5 @@
-# Memory that both processes of a node map: a control page, and data behind it. Included by
-# _ring.pyx and _slot.pyx, which say what lies there.
+# Memory that both processes of a node map: a control page followed by data. Included by _ring.pyx
+# and _slot.pyx, which define the contents.
 
 from cpython.exc cimport PyErr_SetFromErrno
 
@@ -24,7 +24,7 @@ cdef enum:
 
 @cython.final
 cdef class _Mapping:
-    """The mapped memory. It goes when nobody holds it and the last view into it is gone."""
+    """The mapped memory. It is unmapped when the last reference and the last view are gone."""
 
     cdef unsigned char* base
     cdef size_t length
@@ -49,7 +49,7 @@ cdef class _Mapping:
 
 
 cdef int make_memory(str what, size_t length) except -1:
-    """A descriptor of so many bytes that cannot shrink or grow; raises OSError."""
+    """Create a memfd of `length` bytes that cannot shrink or grow. Raises OSError."""
     cdef bytes name = f"pyraft-fast {what}".encode()
     cdef int fd = sealable_memory(name)
     if fd < 0:
@@ -64,9 +64,9 @@ cdef int make_memory(str what, size_t length) except -1:
 
 
 cdef _Mapping map_memory(str what, int given, int fd, size_t least):
-    """What `fd`, a copy of `given`, holds.
+    """Map `fd`, a duplicate of `given`.
 
-    Raises InvariantError for less than `least` bytes of data, or for what could still shrink.
+    Raises InvariantError if it has fewer than `least` bytes of data, or could still shrink.
     """
     length = os.fstat(fd).st_size
     try:

@@ -1,14 +1,13 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
-"""One batch in shared memory that grows until the other process takes it.
+"""One batch in shared memory, which grows until the other process takes it.
 
-What goes through a pipe is closed when it is sent, and lies there for as long as the other side is
-busy. In a slot it takes in what comes meanwhile: the taker finds all there is when it gets to it,
-and no command waits for the batch behind. A taker that finds nothing is told.
+A batch sent through a pipe is final, however long the receiver stays busy. A batch in the slot
+keeps absorbing new commands, so the consumer gets everything at once and no command waits for the
+next batch. A consumer that finds the slot empty is woken when it fills.
 
-It decides whose the bytes are at every moment, and whether the taker must be told. It refuses to
-know what they mean, and it never waits: each call says how it went. What is read from the shared
-page is read once and checked: a mad process on the other side costs an InvariantError, not a wild
-read. The kernel frees the memory when both processes are gone.
+The slot manages ownership and wake-ups. It treats the bytes as opaque and never blocks. Shared
+values are read once and checked, so a faulty process causes an InvariantError rather than a wild
+read. The kernel frees the memory when both processes have exited.
 """
 
 cimport cython
@@ -55,17 +54,14 @@ include "_shared_memory.pxi"
 
 @cython.final
 cdef class Slot:
-    """One side of a slot. A process uses either the giving or the taking half of it.
-
-    Not for several threads at once.
-    """
+    """One side of a slot, used either for producing or for consuming. Not thread-safe."""
 
     cdef _Mapping _mapping
     cdef slot_control* _control
     cdef unsigned char* _data
     cdef uint64_t _size
     cdef int _fd
-    # giving half: what the batch in the slot has; the shared words are only written
+    # The producer's own copy of the batch size; it never reads the shared one.
     cdef uint64_t _count
     cdef uint64_t _length
 
@@ -97,14 +93,15 @@ cdef class Slot:
             raise
         slot._control.size = size
         slot._control.magic = MAGIC
-        slot_ask(slot._control)  # whoever takes from it has not looked yet
+        slot_ask(slot._control)  # the first batch must wake the consumer
         return slot
 
     @staticmethod
     def attach(fd, /):
-        """The other side of the slot in `fd`, which stays the caller's (it is duplicated).
+        """Open the other side of the slot in `fd`.
 
-        Raises InvariantError when this is no slot, or one that could still shrink.
+        The caller keeps `fd`, which is duplicated. Raises InvariantError if it is not a slot or is
+        not sealed against shrinking.
         """
         own = fcntl.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, 3)
         try:
@@ -126,7 +123,7 @@ cdef class Slot:
         return self._size
 
     def close(self):
-        """Give the descriptor and the memory back."""
+        """Close the descriptor and unmap the memory."""
         self._control = NULL
         self._data = NULL
         self._mapping = None
@@ -139,13 +136,13 @@ cdef class Slot:
             raise InvariantError("the slot is closed")
         return 0
 
-    # The giving half
+    # The producer
 
     def put(self, uint64_t start, uint64_t number, uint64_t count, payload, /):
-        """Put a batch in.
+        """Store a new batch.
 
-        NOT_ADDED when the one before still lies there, or this one is too large. ADDED_TELL when
-        the taker has to be told.
+        Returns NOT_ADDED if the previous one is still there or this one is too large, and
+        ADDED_TELL if the consumer must be woken.
         """
         self._alive()
         cdef Py_buffer view
@@ -161,10 +158,10 @@ cdef class Slot:
             PyBuffer_Release(&view)
 
     def add(self, uint64_t count, payload, /):
-        """Add commands to the batch that was put in last.
+        """Add commands to the current batch.
 
-        NOT_ADDED when it was taken, or has no room. ADDED_TELL when the taker has to be told: it
-        came while this was adding.
+        Returns NOT_ADDED if it was taken or is full, and ADDED_TELL if the consumer tried to take
+        it meanwhile and must be woken.
         """
         self._alive()
         cdef Py_buffer view
@@ -181,7 +178,7 @@ cdef class Slot:
             PyBuffer_Release(&view)
 
     cdef int _append(self, uint64_t count, Py_buffer* view) except -1:
-        """Copy commands behind those that are there, and let the slot go."""
+        """Append commands, and release the slot."""
         memcpy(self._data + self._length, view.buf, view.len)
         self._length += view.len
         self._count += count
@@ -190,13 +187,13 @@ cdef class Slot:
         slot_leave(self._control, SLOT_FULL)
         return ADDED_TELL if slot_take_asked(self._control) else ADDED
 
-    # The taking half
+    # The consumer
 
     def take(self):
-        """(start, number, count, payload) of the batch that lies there.
+        """Remove the batch, and return (start, number, count, payload).
 
-        None when there is none, or something is being added to it: then the giver tells of the
-        next chance. Raises InvariantError for what cannot be.
+        Returns None if the slot is empty or being added to; the producer then wakes this side.
+        Raises InvariantError if the slot is corrupt.
         """
         self._alive()
         cdef slot_control* control = self._control

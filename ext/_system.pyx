@@ -1,8 +1,8 @@
 # cython: language_level=3, autotestdict=False
-"""What is asked of the system: clocks, doorbells, memory, and what status the process ends with.
+"""System calls: clocks, doorbells, returning memory, and the exit status.
 
-A doorbell is an eventfd. Rung twice it is heard once. Who calls these functions imports them by
-name, so that a simulator may play them.
+A doorbell is an eventfd, so ringing it twice wakes its reader once. Callers import these functions
+by name, which lets the simulator replace them.
 """
 
 from cpython.exc cimport PyErr_SetFromErrno
@@ -66,27 +66,27 @@ cdef extern from *:
 
 
 def now_ms():
-    """This machine's clock; the core makes a monotone cluster time of it."""
+    """The wall clock in milliseconds. The core derives a monotonic cluster time from it."""
     return clock_ns(CLOCK_REALTIME) // 1000000
 
 
 def steady_ms():
-    """Milliseconds of a clock that nobody sets and that goes on while the machine sleeps."""
+    """A monotonic clock in milliseconds that keeps running while the machine sleeps."""
     return clock_ns(CLOCK_BOOTTIME) // 1000000
 
 
 def monotonic():
-    """Seconds of a clock that nobody sets, for what is to happen after a while."""
+    """A monotonic clock in seconds, for timers."""
     return clock_ns(CLOCK_MONOTONIC) / 1e9
 
 
 cpdef long long monotonic_ns() noexcept:
-    """The same in nanoseconds, for how long something takes."""
+    """The monotonic clock in nanoseconds, for durations."""
     return clock_ns(CLOCK_MONOTONIC)
 
 
 cpdef long long tick_ns() noexcept:
-    """The same as of the kernel's last tick: some milliseconds old, and half as dear to read."""
+    """The monotonic clock at the last kernel tick: some milliseconds old, at half the cost."""
     return clock_ns(CLOCK_MONOTONIC_COARSE)
 
 
@@ -112,15 +112,16 @@ def clear(int bell):
 
 
 def give_back_memory():
-    """Let the system have what was freed: some milliseconds for a hundred megabytes."""
+    """Return freed memory to the system. This takes some milliseconds per 100 MB."""
     with nogil:
         give_back()
 
 
 def exit_with(int status):
-    """Let this process end with `status` when its program has ended; 0: with what that says.
+    """Make this process exit with `status` when its program ends.
 
-    Not a process that it forks. Raises RuntimeError where Python remembers no more such wishes.
+    0 keeps the program's own. Forked children are not affected. Raises RuntimeError if Python's
+    table of exit hooks is full.
     """
     if leave_with(status) < 0:
         raise RuntimeError("Python has no room for another function at its exit")

@@ -1,5 +1,5 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
-"""What nodes say to each other: entries, messages, and the frames that carry them as bytes.
+"""The wire format between nodes: entries, messages, and the frames that carry them.
 
 A frame, little-endian:
 
@@ -8,14 +8,12 @@ A frame, little-endian:
      5 u8  version        = 1
      6 u16 header_bytes   of the msgpack header
      8 u32 crc32c         of the header, seeded with type and header_bytes
-    12 header             msgpack; of a message ten numbers, see `Message`
-       body               raw bytes: log records (each carries its own checksum), a batch, a chunk
+    12 header             msgpack; ten numbers for a `Message`
+       body               raw bytes: log records (each with its own checksum), a batch or a chunk
 
-What it decides: whether bytes are a whole frame, and whether a frame is a message that one node may
-send another. What it refuses to know: what a message means, and where bytes come from and go to.
-Invariants: nothing received is trusted: a length outside the bound, a wrong version, a checksum
-that does not match, fields of another type or entries in the wrong order raise ProtocolError; never
-is anything allocated that a length merely claims.
+This module validates frames and messages, but does no I/O and does not interpret them. Input is
+untrusted. An excessive length, a wrong version or checksum, a mistyped field or misordered entries
+raise ProtocolError. Memory is never allocated on the strength of a claimed length.
 """
 
 cimport cython

@@ -8,7 +8,7 @@ cdef enum:
 
 VERSION = FRAME_VERSION
 READ_BYTES = 262144
-FIRST_FRAME_BYTES_MAX = 65536 + PREFIX_BYTES  # before the other side said who it is
+FIRST_FRAME_BYTES_MAX = 65536 + PREFIX_BYTES  # the limit until the peer has identified itself
 
 
 cdef uint32_t head_crc(int kind, const unsigned char* head, Py_ssize_t size) noexcept:
@@ -47,7 +47,7 @@ def encode_frame(uint8_t kind, header, Py_ssize_t body_bytes=0):
 @cython.final
 @cython.freelist(16)
 cdef class Frame:
-    """One received frame. `body` lies in the reader's buffer: copy what must outlive the turn."""
+    """A received frame. `body` points into the reader's buffer; copy it to keep it."""
 
     cdef readonly int type
     cdef object known  # the header, if it is decoded already
@@ -66,7 +66,7 @@ cdef class Frame:
 
     @property
     def header(self):
-        """What the header holds. Raises ProtocolError when that is no msgpack."""
+        """The decoded header. Raises ProtocolError if it is not valid msgpack."""
         if not self.is_decoded:
             self.known = unpackb(memoryview(self.buffer)[self.at : self.at + self.head_bytes])
             self.is_decoded = True
@@ -74,7 +74,7 @@ cdef class Frame:
 
     @property
     def body(self):
-        """The bytes behind the header, read-only."""
+        """The bytes after the header, read-only."""
         if self.view is None:
             whole = memoryview(self.buffer)[self.at + self.head_bytes : self.end]
             self.view = whole.toreadonly()
@@ -83,7 +83,7 @@ cdef class Frame:
 
 @cython.final
 cdef class FrameReader:
-    """Turns received bytes into frames, in the shape of asyncio.BufferedProtocol."""
+    """Turns received bytes into frames, with the interface of asyncio.BufferedProtocol."""
 
     cdef public Py_ssize_t frame_bytes_max
     cdef bytearray buffer
@@ -176,6 +176,6 @@ cdef class FrameReader:
         frame.head_bytes = head_bytes
         frame.end = self.start + length
         if frame.type != MESSAGE_TYPE:
-            frame.header  # a message's is read where it lies; any other is checked here
+            frame.header  # validate it now; a message's header is decoded in place later
         self.start += length
         return frame

@@ -9,7 +9,7 @@ cdef dict kinds_on_wire = {}  # by their numbers
 
 
 def know(kinds):
-    """Of core.messages: the kinds of messages that nodes send each other."""
+    """Register the message kinds that may appear on the wire. Called by core.messages."""
     global kinds_on_wire
     kinds_on_wire = {int(kind): kind for kind in kinds}
 
@@ -42,7 +42,7 @@ cdef class Entry:
     def from_record(bytes record not None):
         """The entry in a sealed record. The checksum is the caller's to verify."""
         if PyBytes_GET_SIZE(record) < HEADER_BYTES:
-            header(record)  # which says what is wrong
+            header(record)  # raises the proper error
         return entry_of(record)
 
     @staticmethod
@@ -53,7 +53,7 @@ cdef class Entry:
 
     @property
     def payload(self):
-        """The bytes behind the header."""
+        """The bytes after the header."""
         return self.record[HEADER_BYTES:]
 
     def __repr__(self):
@@ -75,7 +75,7 @@ cdef Entry entry_of(bytes record):
 @cython.final
 @cython.freelist(32)
 cdef class Message:
-    """One message of the rules; what each field means is said in core.messages."""
+    """A Raft message. core.messages describes the fields."""
 
     cdef readonly object kind
     cdef uint8_t number  # of the kind
@@ -146,7 +146,7 @@ cdef unsigned char* put_number(unsigned char* at, u64 value) noexcept:
 
 
 cdef int take_numbers(const unsigned char* at, Py_ssize_t size, u64* numbers) noexcept:
-    """Read a header of FIELDS numbers; 0 for anything else, which somebody else has to judge."""
+    """Read a header of FIELDS unsigned numbers. Returns 0 if the slow path must handle it."""
     cdef const unsigned char* end = at + size
     cdef int count = 0, width
     if size < 1 or at[0] != (0x90 | FIELDS):
@@ -234,7 +234,7 @@ def decode_message(str sender not None, u64 incarnation, str to not None, Frame 
 
 
 cdef int take_fields(object fields, u64* numbers) except -1:
-    """The same from a decoded header, however its numbers were written."""
+    """Read the numbers from a decoded header, whatever their encoding was."""
     cdef int position
     if not isinstance(fields, list) or len(fields) != FIELDS:
         raise ProtocolError("a message from a peer does not have ten fields")
@@ -247,7 +247,7 @@ cdef int take_fields(object fields, u64* numbers) except -1:
 
 
 cdef int take_entries(Message message, body) except -1:
-    """The entries in a frame's body, each verified, copied out, and in its place."""
+    """Read the entries in a frame's body, and check their order."""
     cdef u64 place = message.index, newest = message.log_term
     cdef Entry entry
     cdef list entries = read_entries(body, APPEND_BYTES_MAX // HEADER_BYTES + 1)
@@ -266,10 +266,9 @@ cdef int take_entries(Message message, body) except -1:
 
 
 cpdef list read_entries(body, Py_ssize_t count_max):
-    """The entries whose records lie in `body` one behind the other, each verified and copied out.
+    """Verify and copy the consecutive records in `body`.
 
-    Raises ProtocolError when one is cut short, fails its checksum, or there are more than
-    `count_max`.
+    Raises ProtocolError if one is truncated or corrupt, or if there are more than `count_max`.
     """
     cdef Py_buffer view
     cdef const unsigned char* at

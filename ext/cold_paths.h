@@ -1,9 +1,9 @@
-/* Included before everything else, in what Cython and what mypyc translate: errors are rare.
+/* Marks error paths as cold. Included first in all code that Cython and mypyc generate.
  *
- * Both test the result of nearly every call and write down a traceback where it is an error. The
- * compiler cannot know which way is the usual one, and lays both out side by side. Of a function that
- * is cold it does: what leads to it goes to a part of the library that is hardly ever read, and the
- * usual way becomes dense. A process that lost the processor finds less of it gone from the caches.
+ * Both check the result of nearly every call, and record a traceback on error. The C compiler
+ * cannot tell which branch is usual, so it interleaves them. If the error functions are marked
+ * cold, it moves their callers' branches to a separate section. The hot code becomes denser, and
+ * less of it has to be reloaded into the caches after a context switch.
  */
 #ifndef PYRAFT_FAST_COLD_PATHS_H
 #define PYRAFT_FAST_COLD_PATHS_H

@@ -1,9 +1,7 @@
 /* CRC-32C (Castagnoli, reflected polynomial 0x82F63B78), as in iSCSI, RFC 3720 appendix B.4.
  *
- * Two ways to the same number. The processor's own instruction (SSE4.2) is chosen at run time by
- * cpuid, so the file needs no machine flags and the built package runs on every CPU; everything
- * else goes by table.
- * crc32c_setup() must have run once before anything else here is called.
+ * The SSE4.2 instruction is used if cpuid reports it, and tables otherwise. So this file needs
+ * no machine flags, and the package runs on any CPU. Call crc32c_setup() first.
  */
 #ifndef PYRAFT_FAST_CRC32C_H
 #define PYRAFT_FAST_CRC32C_H
@@ -71,7 +69,7 @@ static void crc32c_setup(void)
     crc32c_uses_sse42 = crc32c_cpu_has_sse42();
 }
 
-/* The checksum of `data` behind bytes whose checksum is `crc` (0 for none). */
+/* The checksum of `data`, continuing from `crc` (0 to start). */
 static uint32_t crc32c_extend(uint32_t crc, const unsigned char *data, size_t size)
 {
     if (crc32c_uses_sse42)

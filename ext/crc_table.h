@@ -22,7 +22,7 @@ static void crc_table_fill(crc_table t, uint32_t polynomial)
             t[slice][byte] = (t[slice - 1][byte] >> 8) ^ t[0][t[slice - 1][byte] & 0xFF];
 }
 
-/* The checksum of `data` behind bytes whose checksum is `crc` (0 for none). */
+/* The checksum of `data`, continuing from `crc` (0 to start). */
 static inline uint32_t crc_by_table(
     const crc_table t, uint32_t crc, const unsigned char *data, size_t size)
 {

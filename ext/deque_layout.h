@@ -1,9 +1,9 @@
-/* How a CPython deque holds its elements: in blocks of 64 that are linked both ways.
+/* Read-only access to a CPython deque, which is a doubly linked list of 64-element blocks.
  *
- * Going along the blocks, 64 elements a step, reaches a place in the middle of a long one quickly, and
- * elements can be looked at without taking a reference to each, which would write to all of them.
- * CPython 3.10 to 3.14 lay a deque out as below (Modules/_collectionsmodule.c). Nothing is changed.
- * `deque_matches` and `check_deques` in _elements_lists.pxi test that at import. */
+ * Following the blocks reaches the middle of a long deque quickly, and lets us read elements
+ * without writing to their reference counts. CPython 3.10 to 3.14 use the layout below
+ * (Modules/_collectionsmodule.c). `deque_matches`, and `check_deques` in _elements_lists.pxi,
+ * test that at import. */
 #ifndef PYRAFT_FAST_DEQUE_LAYOUT_H
 #define PYRAFT_FAST_DEQUE_LAYOUT_H
 
@@ -23,7 +23,7 @@ typedef struct {
     deque_block *right;
     Py_ssize_t left_index;
     Py_ssize_t right_index;
-    size_t state; /* another one whenever elements come or go */
+    size_t state; /* changes whenever elements are added or removed */
 } deque_object;
 
 typedef struct {
@@ -45,7 +45,7 @@ static inline int deque_matches(PyObject *items) {
         && deque->left->data[deque->left_index] == Py_None;
 }
 
-/* Where the element at a place is that there is, found from the nearer end. */
+/* Find the element at a valid index, starting from the nearer end. */
 static inline deque_spot deque_seek(PyObject *items, Py_ssize_t place) {
     const deque_object *deque = (const deque_object *)items;
     Py_ssize_t size = Py_SIZE(items);
@@ -61,7 +61,7 @@ static inline deque_spot deque_seek(PyObject *items, Py_ssize_t place) {
     return spot;
 }
 
-/* One element on, or back. Not to be called at the end that is meant. */
+/* Move to the next or previous element, which must exist. */
 static inline void deque_step(deque_spot *spot, int backwards) {
     if (backwards) {
         if (spot->index-- == 0) {

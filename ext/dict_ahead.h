@@ -1,9 +1,8 @@
-/* Look-ups in a dict of CPython, many side by side: what they read comes near, nothing is changed.
+/* Interleaved, read-only lookups in a CPython dict, to prefetch what they touch.
  *
- * A look-up in a large dict waits for memory four times, each time for an address that the time
- * before brought: the slot of the index, its entry, the key there, the value. `dict_ahead` takes
- * each step for all keys before the next one for any. Its branches are meant to be guessed: then the
- * processor need not wait for one key to go on with another.
+ * A lookup in a large dict has four dependent cache misses: the index slot, the entry, the key
+ * and the value. `dict_ahead` does each step for all keys before it starts the next. Its
+ * branches are predictable, so the processor can work on one key while it waits for another.
  *
  * Nothing is found on CPython 3.10, or unless `dict_layout_check` has passed. */
 #ifndef PYRAFT_FAST_DICT_AHEAD_H
@@ -17,12 +16,12 @@
 #define DICT_AHEAD 0
 #endif
 
-#define AHEAD_MAX 16        /* keys at a time: more would be gone from the nearest cache when needed */
+#define AHEAD_MAX 16        /* keys at a time; more would be evicted from L1 before use */
 #define AHEAD_PROBES 3      /* slots tried for a key */
-#define AHEAD_LINE 64       /* bytes that come at once */
+#define AHEAD_LINE 64       /* the size of a cache line */
 #define AHEAD_KEY 79        /* the last byte read to compare a key of up to 32 characters */
 #define AHEAD_TEXT 111      /* the last byte of a text of 64 characters */
-#define AHEAD_POOL 16384    /* an object lies in a pool of so many bytes; freeing it reads its head */
+#define AHEAD_POOL 16384    /* the allocator's pool size; freeing reads the pool's header */
 
 #if DICT_AHEAD
 
@@ -37,15 +36,15 @@ static inline Py_hash_t ahead_hash(PyObject *text) {
     return ((PyASCIIObject *) text)->hash;
 }
 
-/* Find the values of `count` keys, at most AHEAD_MAX of them: exact str whose hashes are made. Going
- * by the hash alone, and not for ever, it may miss some; `found` keeps NULL for these. What
- * reading a value takes is brought near; with `replaced` also what freeing it takes: a handler may
- * compare a value before it puts another one in its place. */
+/* Find the values of up to AHEAD_MAX keys, which must be exact str and already hashed. Only
+ * hashes are compared and probes are limited, so some keys may be missed; `found` stays NULL for
+ * those. Each value is prefetched, since a handler may compare it even if it replaces it. With
+ * `replaced`, so is the memory that freeing it will touch. */
 static void dict_ahead(PyObject *dict, PyObject **keys, PyObject **found, int count, int replaced) {
     const dict_table *table = dict_table_of(dict);
     PyObject *const *entry[AHEAD_MAX], *const *entries;
     size_t slot[AHEAD_MAX], rest[AHEAD_MAX], mask = ((size_t) 1 << table->log2_size) - 1;
-    int lane[AHEAD_MAX]; /* whose turn each of those still open is */
+    int lane[AHEAD_MAX]; /* the index in `keys` of each unresolved lookup */
     int log2_width = table->log2_index_bytes - table->log2_size;
     int is_texts = table->kind == 1, words = dict_entry_words(table);
     int position, left, probe, open = count;

@@ -1,14 +1,13 @@
-/* A larger table for a large dict, made in steps.
+/* Incremental resizing of a large dict.
  *
- * CPython enlarges a table at once. On the way to ten million keys that happens at 5.6 million and
- * takes 1.3 s, since it reads every key for its hash and touches every page of the new table.
- * Here the index of the new table is filled
- * ahead, some places at a time, while the dict goes on with the old one. What is left for the end is
- * to copy the entries, 50 ms for ten million keys. They keep their places, gaps included, so the order
- * stays, and what iterates goes on.
+ * CPython resizes a table in one go, reading every key's hash and touching every new page. On
+ * the way to ten million keys that happens at 5.6 million, and takes 1.3 s. We fill the new
+ * table's index ahead of time, a few positions per step, while the dict keeps using the old one.
+ * The final step only copies the entries, which takes 50 ms for ten million keys. Entries keep
+ * their positions, including gaps, so the order is preserved and iterators stay valid.
  *
- * The owner of the dict tells of each key that it removes, and ends a growth where the dict may have
- * got another table. Nothing grows ahead unless `dict_growth_check` has passed. */
+ * The dict's owner must report each removed key, and cancel the growth if the dict may have
+ * changed its table. Nothing happens unless `dict_growth_check` has passed. */
 #ifndef PYRAFT_FAST_DICT_GROWTH_H
 #define PYRAFT_FAST_DICT_GROWTH_H
 
@@ -16,10 +15,10 @@
 #include <string.h>
 
 typedef struct {
-    void *table;       /* the new one; NULL while none is made */
-    const void *from;  /* the table that it is made of */
+    void *table;       /* the new table, or NULL */
+    const void *from;  /* the old table */
     size_t cleared;    /* bytes of its index that are ready */
-    Py_ssize_t place;  /* of the first entry that the index does not know yet */
+    Py_ssize_t place;  /* the first entry that is not indexed yet */
 } dict_growth;
 
 #if PRIVATE_LAYOUTS
@@ -72,7 +71,7 @@ static inline PyObject **growth_entries(const dict_table *table, int log2) {
     return (PyObject **) (table->index + ((size_t) 1 << (log2 + GROWTH_INDEX_LOG2)));
 }
 
-/* Of the entry whose first word is at `entry`. */
+/* The hash of the entry that starts at `entry`. */
 static inline Py_hash_t growth_hash(PyObject *const *entry, int words) {
     return words == 2 ? ((PyASCIIObject *) entry[0])->hash : (Py_hash_t) entry[0];
 }
@@ -100,7 +99,7 @@ static void dict_growth_begin(dict_growth *growth, PyObject *dict) {
     size_t size = (size_t) 1 << log2;
     dict_table *table = growth_malloc(
         offsetof(dict_table, index) + (size << GROWTH_INDEX_LOG2) + (size * 2 / 3) * words * sizeof(void *));
-    if (!table) return; /* CPython will say so, when the dict is full */
+    if (!table) return; /* CPython will report it when the dict is full */
     *table = *from;
     table->refcnt = 1;
 #if PY_VERSION_HEX >= 0x030B0000
@@ -114,7 +113,7 @@ static void dict_growth_begin(dict_growth *growth, PyObject *dict) {
     growth->from = from;
 }
 
-/* Let the index find the entries from `growth->place` to `end`. */
+/* Index the entries from `growth->place` to `end`. */
 static void growth_index(dict_growth *growth, Py_ssize_t end) {
     const dict_table *from = growth->from;
     dict_table *table = growth->table;
@@ -140,7 +139,7 @@ static void growth_index(dict_growth *growth, Py_ssize_t end) {
             index[slot] = (int32_t) at;
         }
     }
-    /* Copied for good at the end. Now it brings the memory for it. */
+    /* The real copy happens at the end. This one just faults the pages in. */
     memcpy(growth_entries(table, log2) + words * first, entries + words * first,
            (size_t) (end - first) * words * sizeof(void *));
     growth->place = end;
@@ -152,16 +151,16 @@ static void growth_finish(dict_growth *growth, PyObject *dict) {
     memcpy(growth_entries(table, log2), growth_entries(from, log2 - 1),
            (size_t) from->nentries * words * sizeof(void *));
 #if PY_VERSION_HEX < 0x030B0000
-    table->lookup = from->lookup; /* the quickest one does not know removed keys, nor all types */
+    table->lookup = from->lookup; /* it changes with removed keys and non-str keys */
 #endif
     table->nentries = from->nentries;
     table->usable = (Py_ssize_t) (((size_t) 1 << log2) * 2 / 3) - from->nentries;
     ((PyDictObject *) dict)->ma_keys = (PyDictKeysObject *) table;
-    growth_free(from); /* its references are those of the new table now */
+    growth_free(from); /* the new table has taken over its references */
     memset(growth, 0, sizeof *growth);
 }
 
-/* Go on by so many places, and take the new table once it has them all. */
+/* Index `steps` more positions, and switch to the new table once it is complete. */
 static void dict_growth_step(dict_growth *growth, PyObject *dict, Py_ssize_t steps) {
     dict_table *table = growth->table;
     size_t index_bytes = (size_t) 1 << (growth_log2(table) + GROWTH_INDEX_LOG2);

@@ -1,10 +1,9 @@
-/* Where the entries of a CPython dict lie: in the order in which their keys came, gaps included.
+/* Read-only access to the entries of a CPython dict, which are in insertion order, with gaps.
  *
- * The place of an entry holds until the dict makes itself a new table. `PyDict_Next` tells the same,
- * but steps over a gap only by looking at each entry in it, and cannot say how many places there are.
- * CPython 3.10 to 3.14 lay a dict out as below (Objects/dictobject.c, pycore_dict.h). Each module
- * calls `dict_layout_check` at import; unless that passes, these functions use `PyDict_Next`. They
- * never change a dict. */
+ * An entry keeps its position until the dict is resized. `PyDict_Next` gives the same positions,
+ * but it scans every gap and cannot say how many positions there are. CPython 3.10 to 3.14 use
+ * the layout below (Objects/dictobject.c, pycore_dict.h). Each module calls `dict_layout_check`
+ * at import. Unless that passes, these functions fall back to `PyDict_Next`. */
 #ifndef PYRAFT_FAST_DICT_LAYOUT_H
 #define PYRAFT_FAST_DICT_LAYOUT_H
 
@@ -145,7 +144,7 @@ static inline int dict_layout_check(void) {
     return dict_layout_holds;
 }
 
-/* What tells one table of a dict from the next. */
+/* An identifier of the dict's current table. */
 static inline const void *dict_table_id(PyObject *dict) {
     return ((PyDictObject *) dict)->ma_keys;
 }

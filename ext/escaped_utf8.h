@@ -1,8 +1,8 @@
-/* UTF-8 to str, where every byte that is none stands for itself, as a lone surrogate: what Python's
- * decoder does for "surrogateescape", at a fourth of the time where there are many such bytes.
+/* Decodes UTF-8 like Python's "surrogateescape", where each invalid byte becomes a lone
+ * surrogate, but four times as fast if there are many such bytes.
  *
- * Values that are no text (pictures, what was compressed or encrypted) are nearly all such bytes.
- * Short words, and what begins as text, are left to Python. */
+ * Binary values (images, compressed or encrypted data) are full of them. Short inputs, and those
+ * that start as valid text, are left to Python. */
 #ifndef PYRAFT_FAST_ESCAPED_UTF8_H
 #define PYRAFT_FAST_ESCAPED_UTF8_H
 
@@ -12,12 +12,12 @@
 
 #include "huge_pages.h"
 
-#define ESCAPED_LEAST 64 /* bytes of what is not left to Python */
-#define ESCAPED_LOOK 256 /* bytes of which one must be no text */
+#define ESCAPED_LEAST 64 /* shorter inputs are left to Python */
+#define ESCAPED_LOOK 256 /* so are those with no invalid byte in this prefix */
 
 static inline int escaped_follows(unsigned char byte) { return (byte & 0xC0) == 0x80; }
 
-/* How many bytes the character at `p` has, if it is one of more than one byte, else 0. */
+/* The length of the valid multibyte character at `p`, or 0. */
 static inline int escaped_length(const unsigned char *p, const unsigned char *end) {
     Py_ssize_t room = end - p;
     unsigned char first = p[0];
@@ -35,7 +35,7 @@ static inline int escaped_length(const unsigned char *p, const unsigned char *en
     return 4;
 }
 
-/* Whether some byte of a beginning is no UTF-8; where that is cut, its last one may seem so. */
+/* Whether a prefix has an invalid byte. A character that is cut off at the end counts. */
 static inline int escaped_is_any(const unsigned char *p, const unsigned char *end) {
     while (p < end) {
         int length = *p < 0x80 ? 1 : escaped_length(p, end);
@@ -51,8 +51,8 @@ static inline int escaped_has_four(const unsigned char *p, const unsigned char *
     return 0;
 }
 
-/* Write the characters of `p` to `end`; how many there are. `kind` is known when compiling, `all`
- * gets the bits of all characters. */
+/* Decode `p` to `end` into `out`, and return the number of characters. `kind` is a compile-time
+ * constant. `all` receives the bitwise OR of all characters. */
 static inline Py_ssize_t escaped_fill(
     int kind, void *out, const unsigned char *p, const unsigned char *end, Py_UCS4 *all
 ) {
@@ -119,7 +119,7 @@ static inline PyObject *escaped_decode(const char *data, Py_ssize_t size) {
     use_huge_pages(text, (size_t)size * (has_four ? 4 : 2));
     length = has_four ? escaped_fill(PyUnicode_4BYTE_KIND, PyUnicode_DATA(text), p, end, &all)
                       : escaped_fill(PyUnicode_2BYTE_KIND, PyUnicode_DATA(text), p, end, &all);
-    if (all < 0x100) { /* none after all, and a str must be as narrow as it can */
+    if (all < 0x100) { /* no escapes after all, and a str must use its narrowest form */
         Py_DECREF(text);
         return PyUnicode_DecodeUTF8(data, size, "surrogateescape");
     }

@@ -1,5 +1,5 @@
-/* A double as text: whole numbers with all their digits, as Redis writes them from 7.2 on, others with
- * the fewest that read back the same: 1734780000000000000, -910454729.69, 0.1, 1e+20, 1.5e-7. */
+/* Formats a double. Integers get all their digits, as in Redis 7.2 and later. Other values get
+ * the fewest digits that round-trip: 1734780000000000000, -910454729.69, 0.1, 1e+20, 1.5e-7. */
 #ifndef PYRAFT_FAST_FLOAT_TEXT_H
 #define PYRAFT_FAST_FLOAT_TEXT_H
 
@@ -11,7 +11,7 @@
 #define FLOAT_TEXT_MAX 32      /* "-1.2345678901234567e-308" has 24 */
 #define FLOAT_WHOLE_MAX 0x1p62 /* a whole number up to here is written as one */
 
-/* Write it at `out`; the number of characters, without an end. -1: no memory, the error is set. */
+/* Write `value` to `out` and return its length, or -1 with MemoryError set. */
 static int float_text(char *out, double value) {
     char *shortest, *zero;
     int count;
@@ -20,7 +20,7 @@ static int float_text(char *out, double value) {
         return sprintf(out, value || !signbit(value) ? "%lld" : "-%lld", (long long)value);
     shortest = PyOS_double_to_string(value, 'r', 0, 0, NULL);
     if (shortest == NULL) return -1;
-    zero = strstr(shortest, "e-0"); /* Python has two digits there at least */
+    zero = strstr(shortest, "e-0"); /* Python pads the exponent to two digits */
     if (zero) memmove(zero + 2, zero + 3, strlen(zero + 3) + 1);
     count = (int)strlen(shortest);
     memcpy(out, shortest, (size_t)count);

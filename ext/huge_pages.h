@@ -1,8 +1,8 @@
-/* Much memory that is about to be written for the first time.
+/* Huge pages for large buffers that are about to be written for the first time.
  *
- * The system gives memory page by page, when it is touched. For a copy of 32 MB these are 8,000
- * faults, which take five times as long as the copy itself: 27 ms, or 7 ms in huge pages. Linux
- * gives those who ask for them, unless it is set to give none. */
+ * The kernel provides memory page by page, on first touch. Copying 32 MB causes 8,000 faults,
+ * which take five times as long as the copy itself: 27 ms in all, or 7 ms with huge pages. Linux
+ * provides those on request, unless they are disabled. */
 #ifndef PYRAFT_FAST_HUGE_PAGES_H
 #define PYRAFT_FAST_HUGE_PAGES_H
 
@@ -13,10 +13,10 @@
 
 #define HUGE_PAGE_BYTES ((size_t) 1 << 21)
 
-/* Ask for huge pages for what was just allocated. A refusal changes nothing.
+/* Request huge pages for a new allocation. A refusal is harmless.
  *
- * All of it is named, from the page on where it begins: memory that is marked in part cannot grow
- * in its place. */
+ * The request covers the whole block from its first page, because a partly marked mapping cannot
+ * grow in place. */
 static inline void use_huge_pages(const void *data, size_t size) {
 #ifdef MADV_HUGEPAGE
     if (size >= HUGE_PAGE_BYTES) {

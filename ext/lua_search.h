@@ -1,8 +1,8 @@
-/* Patterns of Lua 5.1 with a bound on what they take.
+/* Lua 5.1 pattern matching with a step limit.
  *
- * Lua's own functions may go on for years with a short pattern (`('a?'):rep(40) .. 'b'`), and no hook
- * is called meanwhile. Here each look at a character is a step, of those that the script has left. It
- * knows nothing of Lua's values: texts end with a zero, as Lua's do, and so does a pattern. */
+ * Lua's own matcher can run for years on a short pattern (`('a?'):rep(40) .. 'b'`) without
+ * calling a hook. Here every character test costs one of the script's remaining steps. This file
+ * does not use Lua's API. Strings and patterns must be zero-terminated, as Lua's are. */
 #ifndef PYRAFT_FAST_LUA_SEARCH_H
 #define PYRAFT_FAST_LUA_SEARCH_H
 
@@ -11,9 +11,9 @@
 #include <string.h>
 
 #define PARTS_MAX 32    /* captures */
-#define PART_OPEN -1    /* as its size: the `)` has not come yet */
-#define PART_PLACE -2   /* it is `()`, which stands for a place */
-#define SEARCH_DEPTH 1000 /* repeats and captures behind each other, which take some of the stack */
+#define PART_OPEN -1    /* as a size: the capture is not closed yet */
+#define PART_PLACE -2   /* as a size: the position capture `()` */
+#define SEARCH_DEPTH 1000 /* recursion limit for repetitions and captures */
 
 typedef struct {
     const char *begin;
@@ -42,7 +42,7 @@ static int search_pay(lua_search *search, ptrdiff_t steps) {
     return 0;
 }
 
-/* Whether a character is in the class that a letter behind `%` names. */
+/* Whether a character is in the class `%name`. */
 static int is_in_class(int character, int name) {
     int found;
     switch (tolower(name)) {
@@ -61,7 +61,7 @@ static int is_in_class(int character, int name) {
     return isupper(name) ? !found : found != 0;
 }
 
-/* The same for a set from its `[` to its `]`. */
+/* Whether a character is in the set from `[` to `]`. */
 static int is_in_set(int character, const char *set, const char *closing) {
     int wanted = set[1] != '^';
     const unsigned char *at = (const unsigned char *) set + (wanted ? 1 : 2);
@@ -80,7 +80,7 @@ static int is_in_set(int character, const char *set, const char *closing) {
     return !wanted;
 }
 
-/* Behind a character, a class or a set; NULL where it has no end. */
+/* The end of a character, class or set, or NULL if it is malformed. */
 static const char *item_end(lua_search *search, const char *item) {
     const char *at = item + 1;
     if (*item == '%') {
@@ -88,7 +88,7 @@ static const char *item_end(lua_search *search, const char *item) {
     }
     if (*item != '[') return at;
     if (*at == '^') at++;
-    do { /* a `]` that comes first is one of the set */
+    do { /* a leading `]` belongs to the set */
         if (*at == 0) return search_fails(search, "malformed pattern (missing ']')");
         if (*at++ == '%' && *at != 0) at++;
     } while (*at != ']');
@@ -104,7 +104,7 @@ static int item_fits(const lua_search *search, const char *at, const char *item,
     return (unsigned char) *item == character;
 }
 
-/* `*` and `+`: as many as there are, then fewer. */
+/* `*` and `+`: greedy repetition. */
 static const char *search_most(lua_search *search, const char *at, const char *item, const char *end) {
     const char *last = at, *found = NULL;
     while (item_fits(search, last, item, end)) last++;
@@ -114,7 +114,7 @@ static const char *search_most(lua_search *search, const char *at, const char *i
     return found;
 }
 
-/* `-`: none, then more. */
+/* `-`: lazy repetition. */
 static const char *search_least(lua_search *search, const char *at, const char *item, const char *end) {
     for (;; at++) {
         const char *found = search_rest(search, at, end + 1);
@@ -147,7 +147,7 @@ static const char *search_part_end(lua_search *search, const char *at, const cha
     return found;
 }
 
-/* `%1`: what a part has found, once more. */
+/* `%1`: a back reference. */
 static const char *search_again(lua_search *search, const char *at, int digit) {
     int place = digit - '1';
     const lua_part *part = &search->parts[place];
@@ -158,7 +158,7 @@ static const char *search_again(lua_search *search, const char *at, int digit) {
     return memcmp(part->begin, at, (size_t) part->size) ? NULL : at + part->size;
 }
 
-/* `%b()`: from one to the other, with as many inside. */
+/* `%b()`: a balanced pair. */
 static const char *search_pair(lua_search *search, const char *at, const char *pair) {
     const char *from = at;
     int open = 1;
@@ -169,7 +169,7 @@ static const char *search_pair(lua_search *search, const char *at, const char *p
     return search_pay(search, at - from) && open == 0 ? at + 1 : NULL;
 }
 
-/* `%f[set]`: a place where the set begins. */
+/* `%f[set]`: a frontier, where a run of the set begins. */
 static const char *search_edge(lua_search *search, const char *at, const char *set) {
     const char *end;
     int before = at == search->text ? 0 : (unsigned char) at[-1];
@@ -179,7 +179,7 @@ static const char *search_edge(lua_search *search, const char *at, const char *s
     return !is_in_set(before, set, end - 1) && is_in_set((unsigned char) *at, set, end - 1) ? end : NULL;
 }
 
-/* Match a pattern from `item` on at one place: the end of what fits, or NULL. */
+/* Match the pattern from `item` on at `at`. Returns the end of the match, or NULL. */
 static const char *search_rest(lua_search *search, const char *at, const char *item) {
     const char *end, *found = NULL;
     if (search->depth == SEARCH_DEPTH) return search_fails(search, "pattern too complex");
@@ -239,7 +239,7 @@ static const char *search_at(lua_search *search, const char *at, const char *pat
     return search_rest(search, at, pattern);
 }
 
-/* The first place from `*at` on, which it becomes, where a pattern fits; returns the end of that. */
+/* Move `*at` to the first match, and return the end of that match or NULL. */
 static const char *search_from(lua_search *search, const char **at, const char *pattern) {
     const char *found;
     int is_fixed = *pattern == '^';

@@ -1,9 +1,10 @@
-/* A value of the data as one run of bytes: what lies under a key that nobody has asked for lately.
+/* A stored value as one run of bytes, for keys that have not been used recently.
  *
- * It holds a type code and msgpack bytes, as a snapshot does (worker/data/codes.py). It refers to nothing,
- * so Python's garbage collector never looks at it, and it costs 21 bytes beside its own. Only
- * `_entry` makes them; code that knows the type may read `code`, `size` and `data` without a reference.
- * They never change, except for long strings that only the keyspace holds (_digest_strings.pxi). */
+ * It holds a type code and msgpack bytes, as in a snapshot (worker/data/codes.py), with 21 bytes
+ * of overhead. It has no references, so the garbage collector ignores it. Only `_entry` creates
+ * these objects. Other code may read `code`, `size` and `data` through a borrowed reference.
+ * They are immutable, except for long strings that only the keyspace holds
+ * (_digest_strings.pxi). */
 #ifndef PYRAFT_FAST_PACKED_VALUE_H
 #define PYRAFT_FAST_PACKED_VALUE_H
 

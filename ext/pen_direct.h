@@ -1,9 +1,9 @@
-/* Writes past the page cache: whole blocks of a file, from memory that is aligned as they are.
+/* Direct I/O for the log: whole blocks from aligned memory, bypassing the page cache.
  *
- * A small write into the cache, synced at once, is copied, marked, looked for, and its page written
- * as a whole. This writes the same blocks to the disk itself.
- * It needs what else stands in the first and the last block: before the write, what was written
- * last, or else what the file says; behind it zeros, which the caller vouches for.
+ * A small synced write through the cache is copied, marked dirty, looked up again, and written
+ * as a whole page. We write the same blocks straight to the disk. The start of the first block
+ * comes from the previous write, or else from the file. The end of the last block is zeros, as
+ * the caller guarantees.
  */
 #ifndef PYRAFT_FAST_PEN_DIRECT_H
 #define PYRAFT_FAST_PEN_DIRECT_H
@@ -31,7 +31,7 @@ enum { DIRECT_BLOCK = 4096 };
 enum { ASK_TYPE = 0x1, ASK_INODE = 0x100, ASK_SIZE = 0x200, ASK_ALIGNMENT = 0x2000 };
 
 typedef struct {
-    uint32_t mask; /* what of this was answered */
+    uint32_t mask; /* which fields are valid */
     uint32_t block_size;
     uint64_t attributes;
     uint32_t links, user, group;
@@ -45,11 +45,11 @@ typedef struct {
 } facts; /* struct statx, which older headers lack or have in part */
 
 typedef struct {
-    int has_file;  /* one was met: `device` and `inode` are its */
+    int has_file;  /* `device` and `inode` are valid */
     uint64_t device;
     uint64_t inode;
-    int fd;        /* that file past the cache; -1: it cannot be written so */
-    off_t known_to; /* `last` is the block that ends there, as far as that; -1: is not known */
+    int fd;        /* that file with O_DIRECT, or -1 if unsupported */
+    off_t known_to; /* the offset up to which `last` is valid, or -1 */
     char last[DIRECT_BLOCK];
     char *bytes; /* the blocks of the write under way ... */
     size_t capacity;
@@ -64,10 +64,10 @@ static void direct_begin(direct *d) {
     d->known_to = -1;
 }
 
-/* What was written is not to be relied on: ask the file next time. */
+/* Discard the cached last block, so that it is read from the file next time. */
 static void direct_forget(direct *d) { d->known_to = -1; }
 
-/* This file is not for us. */
+/* Stop using direct I/O for this file. */
 static void direct_refuse(direct *d) {
     if (d->fd >= 0)
         close(d->fd);
@@ -82,9 +82,8 @@ static int direct_ask(int fd, unsigned int mask, facts *found) {
            (found->mask & mask) == mask;
 }
 
-/* Does the kernel say (Linux 6.1) that blocks of this file may be written so?
- *
- * Others take the write as well, and then go through the cache, while the caller waits.
+/* Whether the kernel (Linux 6.1 or later) reports direct I/O for this file. Without that, it may
+ * accept the write and silently use the cache.
  */
 static int direct_is_possible(int fd) {
     facts found;
@@ -93,17 +92,17 @@ static int direct_is_possible(int fd) {
            DIRECT_BLOCK % found.offset_align == 0;
 }
 
-/* Which regular file `fd` is, and how long.
+/* Get the identity and size of a regular file.
  *
- * Not when it was changed: after that question the kernel (Linux 6.13) notes the time of the next
- * write exactly. Without it, writes of one tick of its clock have the same time, and all but the
- * first leave the inode as it is, which ext4 without a journal otherwise writes in each sync.
+ * Do not ask for its timestamps. Since Linux 6.13, that makes the next write record a precise
+ * time. Otherwise writes within one clock tick share a time, and only the first dirties the
+ * inode, which ext4 without a journal has to write in each sync.
  */
 static int direct_identify(int fd, facts *found) {
     return direct_ask(fd, ASK_TYPE | ASK_INODE | ASK_SIZE, found) && S_ISREG(found->mode);
 }
 
-/* Open the file of `fd` once more, past the cache, unless it is the one that is open. */
+/* Reopen the file of `fd` with O_DIRECT, unless that is already done. */
 static int direct_open(direct *d, int fd, const facts *found) {
     const uint64_t device = (uint64_t)found->device_major << 32 | found->device_minor;
     char name[40];
@@ -112,7 +111,7 @@ static int direct_open(direct *d, int fd, const facts *found) {
     direct_refuse(d);
     d->has_file = 1;
     d->device = device;
-    d->inode = found->inode; /* no other file's while `fd` or ours is open */
+    d->inode = found->inode; /* cannot be reused while the file is open */
     if (!direct_is_possible(fd))
         return 0;
     snprintf(name, sizeof name, "/proc/self/fd/%d", fd);
@@ -135,7 +134,7 @@ static int direct_has_room(direct *d, size_t length) {
     return 1;
 }
 
-/* What stands before `offset` in its block. */
+/* Fill in the `before` bytes that precede the write in its first block. */
 static int direct_read_before(direct *d, int fd, off_t start, size_t before) {
     size_t done = 0;
     if (before == 0)
@@ -155,7 +154,7 @@ static int direct_read_before(direct *d, int fd, off_t start, size_t before) {
     return 1;
 }
 
-/* Make the blocks for a write to `fd`; 0: it must go through the cache. */
+/* Prepare the blocks for a write to `fd`. Returns 0 if it must go through the cache. */
 static int direct_stage(direct *d, int fd, const char *data, size_t length, off_t offset) {
     const off_t start = offset - offset % DIRECT_BLOCK;
     const size_t before = (size_t)(offset - start);
@@ -185,7 +184,7 @@ static void direct_landed(direct *d) {
     d->known_to = d->end;
 }
 
-/* Write and sync the staged blocks; an errno, 0 for well. */
+/* Write and sync the staged blocks. Returns 0 or an errno. */
 static int direct_write(direct *d) {
     size_t done = 0;
     while (done < d->length) {
@@ -203,7 +202,7 @@ static int direct_write(direct *d) {
     return 0;
 }
 
-/* Did a write fail because files cannot be written so here? Nothing was written then. */
+/* Whether an error means that direct I/O is unsupported. If so, nothing was written. */
 static int direct_is_unable(int error) {
     return error == EINVAL || error == EOPNOTSUPP || error == ENOSYS;
 }

@@ -37,13 +37,13 @@ typedef struct {
     size_t length;
     off_t offset;
     int is_synced;
-    int error; /* ... and how it went: an errno, 0 for well */
+    int error; /* ... and its result: 0 or an errno */
     uint64_t took_ns;
-    int may_pass; /* what is synced may go past the cache: the file is all zeros behind it */
+    int may_pass; /* synced writes may use direct I/O, because only zeros follow them */
     direct direct;
 } pen;
 
-/* Does the file system of `fd` keep the promise of RWF_DSYNC? Others might let it pass unheard. */
+/* Whether the file system of `fd` is known to honour RWF_DSYNC. Others might ignore it. */
 static int pen_can_fuse(int fd) {
     static const unsigned long known[] = {
         0xEF53, 0x58465342, 0x9123683E, 0xF2F52010, 0x794C7630, 0x01021994,
@@ -81,7 +81,7 @@ static ssize_t pen_write_once(pen *p, const char *data, size_t length, off_t off
     return count;
 }
 
-/* Make the blocks for the write past the cache; 0: it cannot go there. */
+/* Prepare a direct write. Returns 0 if that is not possible. */
 static int pen_stage(pen *p) {
     return p->may_pass && p->is_synced && pen_fuses(p, p->fd) &&
            direct_stage(&p->direct, p->fd, p->data, p->length, p->offset);
@@ -185,7 +185,7 @@ static void pen_begin(pen *p, int fd, const char *data, size_t length, off_t off
     pthread_mutex_unlock(&p->mutex);
 }
 
-/* Carry out a job on the calling thread; then it is done as if the thread had. */
+/* Run a job on the calling thread, and leave the state PEN_DONE. */
 static void pen_do(pen *p, int fd, const char *data, size_t length, off_t offset, int is_synced) {
     uint64_t begun = pen_now_ns();
     p->fd = fd;
@@ -215,7 +215,7 @@ static void pen_settle(pen *p) {
     pthread_mutex_unlock(&p->mutex);
 }
 
-/* Wait until no job is under way (or, `ended`, the thread is gone); 0: not within the time. */
+/* Wait until no job is running or, with `ended`, the thread has exited. 0 on a timeout. */
 static int pen_wait(pen *p, double seconds, int ended) {
     struct timespec until;
     int is_over;
@@ -232,7 +232,7 @@ static int pen_wait(pen *p, double seconds, int ended) {
     return is_over;
 }
 
-/* Let the thread end behind its job; 0: not within the time. */
+/* Stop the thread after its current job. Returns 0 on a timeout. */
 static int pen_stop(pen *p, double seconds) {
     uint64_t begun = pen_now_ns();
     if (!pen_wait(p, seconds, 0))

@@ -60,8 +60,8 @@ static inline Py_ssize_t resp_put_number(char *out, long long value) {
     return at - out;
 }
 
-/* The common form of a length: one to nine digits, no leading zero, CR LF. Returns what follows
- * it, or NULL when it is anything else or not all there, which the caller must look into. */
+/* Parse the common form of a length: one to nine digits without a leading zero, then CR LF.
+ * Returns the position after it, or NULL if the caller must take the slow path. */
 static inline const char *resp_quick_length(const char *p, const char *end, Py_ssize_t *length) {
     Py_ssize_t value;
     const char *first = p;
@@ -105,7 +105,7 @@ static int resp_strict_number(const char *p, Py_ssize_t size, long long *number)
     return 1;
 }
 
-/* A list that says it is empty but has room for `room` items, so that it is whole at all times. */
+/* An empty list with capacity for `room` items, so that it is valid while being filled. */
 static inline PyObject *resp_new_list(Py_ssize_t room) {
     PyObject *list = PyList_New(room);
     if (list != NULL) Py_SET_SIZE(list, 0);
@@ -136,7 +136,7 @@ static inline const char *resp_ascii_text(PyObject *text, Py_ssize_t *size) {
     return NULL;
 }
 
-enum { RESP_DOUBLES = 16384 }; /* so far an array doubles; by itself it grows by an eighth */
+enum { RESP_DOUBLES = 16384 }; /* double arrays up to here; Python adds only an eighth */
 
 /* Make a bytearray `size` bytes longer; where the new bytes begin, or NULL with an error set. */
 static inline char *resp_extend(PyObject *array, Py_ssize_t size) {
@@ -149,7 +149,7 @@ static inline char *resp_extend(PyObject *array, Py_ssize_t size) {
         && old + size >= ((PyByteArrayObject *)array)->ob_alloc
         && PyByteArray_Resize(array, 2 * (old + size)) < 0) return NULL;
     if (PyByteArray_Resize(array, old + size) < 0) return NULL;
-    if (size >= (Py_ssize_t)HUGE_PAGE_BYTES) /* all of it: see there */
+    if (size >= (Py_ssize_t)HUGE_PAGE_BYTES) /* the whole block; see huge_pages.h */
         use_huge_pages(
             ((PyByteArrayObject *)array)->ob_bytes, (size_t)((PyByteArrayObject *)array)->ob_alloc);
     return PyByteArray_AS_STRING(array) + old;

@@ -1,20 +1,20 @@
-/* The control page of the ring and the few atomic operations on it.
+/* The ring's control page, and the atomic operations on it.
  *
- * Each side writes its own words and reads the other's: the writer owns `head`, the reader `tail`.
- * What must be seen together with a position is written before it is stored with release order and
- * read after it was loaded with acquire order. The two flags follow the store-buffer pattern:
+ * Each side writes its own words and reads the other's. The writer owns `head` and `heard`
+ * (which is about the pipe), and the reader owns `tail`. Data are written before a release store
+ * of the position, and read after an acquire load. The two flags follow the store-buffer
+ * pattern:
  *
- *     sleeper: flag = 1; fence; look again           waker: publish; fence; read flag
+ *     sleeper: flag = 1; fence; check again       waker: publish; fence; read flag
  *
- * With a full fence between both pairs at least one side sees the other's store, on any CPU, so
- * either the sleeper finds what came or the waker finds the sleeper.
+ * With both full fences, at least one side sees the other's store on any CPU. So either the
+ * sleeper finds the data or the waker finds the sleeper.
  *
- * `heard` is the writer's, too: it is about the pipe that lies beside the ring.
+ * The notice is a seqlock over three words. `turn` is odd during a write and different after it.
+ * A reader that overlaps a write gets nothing, and never waits.
  *
- * The notice is three words that must be seen together: its `turn` is odd while they are written and
- * another one afterwards. A reader that meets a change sees none of it; it never waits.
- *
- * 128 bytes apart: x86 fetches lines in pairs, and some ARM cores have lines of 128 bytes.
+ * Fields are 128 bytes apart, because x86 fetches cache lines in pairs and some ARM cores have
+ * 128-byte lines.
  */
 #ifndef PYRAFT_FAST_RING_ATOMICS_H
 #define PYRAFT_FAST_RING_ATOMICS_H
@@ -43,7 +43,7 @@ typedef struct {
     char gap3[128 - 4];
     uint32_t writer_waits; /* free bytes at which the writer wants to be told; 0: not waiting */
     char gap4[128 - 4];
-    uint64_t turn; /* of the notice; even: it is whole */
+    uint64_t turn; /* the notice's sequence number; odd during a write */
     uint64_t notice[3];
     char gap5[128 - 32];
     uint64_t heard; /* bytes that the writer has read from its pipe, since the beginning */
@@ -57,7 +57,7 @@ _Static_assert(offsetof(ring_control, writer_waits) == 512, "layout of the contr
 _Static_assert(offsetof(ring_control, heard) == 768, "layout of the control page");
 _Static_assert(__atomic_always_lock_free(8, 0), "64-bit atomics must not take locks");
 
-static uint64_t ring_forks; /* between this process and the one that loaded the module */
+static uint64_t ring_forks; /* forks since the module was loaded */
 
 static void ring_forked(void) {
     ring_forks++;
@@ -76,7 +76,7 @@ static inline void ring_store_position(uint64_t *word, uint64_t value) {
     __atomic_store_n(word, value, __ATOMIC_RELEASE);
 }
 
-/* One read, so that a value that was checked cannot change behind the check. */
+/* A single load, so that a value cannot change after it was checked. */
 static inline uint32_t ring_load_once(const uint32_t *word) {
     return __atomic_load_n(word, __ATOMIC_RELAXED);
 }
@@ -107,7 +107,7 @@ static inline void ring_write_notice(ring_control *control, const uint64_t *word
     __atomic_store_n(&control->turn, turn + 2, __ATOMIC_RELEASE);
 }
 
-/* 0: it is being written. */
+/* Returns 0 if the notice is being written. */
 static inline int ring_read_notice(const ring_control *control, uint64_t *words) {
     uint64_t turn = __atomic_load_n(&control->turn, __ATOMIC_ACQUIRE);
     for (int place = 0; place < 3; place++) {

@@ -43,7 +43,7 @@ static inline int text_is_ascii(const char *p, Py_ssize_t size) {
     return (all & 0x80) == 0;
 }
 
-/* The str of some bytes: UTF-8, and every byte that is not becomes a lone surrogate. */
+/* Decode UTF-8, turning each invalid byte into a lone surrogate. */
 static inline PyObject *word_text(const char *p, Py_ssize_t size) {
     PyObject *word;
     if (size > 1 && text_is_ascii(p, size)) {
@@ -56,8 +56,8 @@ static inline PyObject *word_text(const char *p, Py_ssize_t size) {
     return escaped_decode(p, size);
 }
 
-/* Like word_text, for the first word of a command: few of them are different, and a str that was
- * seen before knows its hash already. What is remembered decides nothing. */
+/* Like word_text, with a cache for command names. There are few of them, and a cached str
+ * already knows its hash. The cache never affects the result. */
 static inline PyObject *name_text(const char *p, Py_ssize_t size) {
     uint64_t low = 0, high = 0;
     known_name *known;
