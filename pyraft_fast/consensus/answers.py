@@ -21,11 +21,11 @@ class Answers(asyncio.BufferedProtocol):
         self._reader.buffer_updated(nbytes)
         try:
             for frame in self._reader.frames():
-                self.take(frame)
+                self.on_frame(frame)
         except ProtocolError as error:
             self.fail(error)
 
-    def take(self, frame: Frame) -> None:
+    def on_frame(self, frame: Frame) -> None:
         """Handle a frame. Raises ProtocolError."""
         raise NotImplementedError
 

@@ -1,8 +1,7 @@
-"""Opening connections to other nodes: names looked up anew each time, every step bounded in time.
+"""Open connections to other nodes, with a fresh name lookup and a timeout for every step.
 
-`ask` is the one-shot request that a node uses before it has links (joining) or towards whoever
-leads (membership changes asked of a follower). A name may stand for several machines, so looking
-up returns all of them.
+`ask` sends a one-shot request. Nodes use it before they have links (to join), and to forward
+membership changes to the leader. A name may resolve to several machines, so `look_up` returns all.
 """
 
 from __future__ import annotations
@@ -31,25 +30,25 @@ from pyraft_fast.limits import KIB
 CONNECT_SECONDS_MAX: Final = 1.5
 PROOF_SECONDS_MAX: Final = 2.0
 LOOKUP_SECONDS_MAX: Final = 5.0
-USER_TIMEOUT_MS: Final = 3000  # unacknowledged bytes for this long end a connection
-NOT_SENT_BYTES_MAX: Final = 256 * KIB  # that the kernel takes: what waits here shows what moves
+USER_TIMEOUT_MS: Final = 3000  # close a connection whose data go unacknowledged this long
+NOT_SENT_BYTES_MAX: Final = 256 * KIB  # a short kernel queue lets us see whether data move
 TCP_NOTSENT_LOWAT: Final = 25  # from linux/tcp.h; the Python builds that uv installs may lack it
 
 Connected = TypeVar("Connected", bound=asyncio.BaseProtocol)
 
 
 class Unreachable(RaftException):
-    """A node did not answer; nothing follows from that about its state."""
+    """A node did not answer. This says nothing about its state."""
 
 
 class Unanswered(Unreachable):
-    """It has the question, and may do as it was asked."""
+    """The request was sent, so the node may still act on it."""
 
 
 async def look_up(text: str) -> list[Address]:
-    """The client addresses that `host:port` stands for now, each an IP, without repeats.
+    """Resolve `host:port` to distinct client addresses with IPs.
 
-    Raises Unreachable when the name stands for nothing.
+    Raises Unreachable if the name does not resolve.
     """
     try:
         address = parse_address(text)
@@ -70,16 +69,16 @@ async def look_up(text: str) -> list[Address]:
 async def connect(
     protocol: Connected, client_address: Address, door: Door | None = None, to: str = ""
 ) -> tuple[asyncio.Transport, Connected]:
-    """Connect `protocol` to the peer port beside `client_address` (an IP).
+    """Connect `protocol` to the peer port of `client_address`, which must have an IP.
 
-    With a door both sides prove themselves first; `to` is who is to be there, if that is known.
-    Raises Unreachable when that fails or takes too long.
+    With a `door`, both sides authenticate first. `to` is the expected node id, if known. Raises
+    Unreachable on failure or timeout.
     """
     if door is None:
         return await _connect(protocol, client_address), protocol
     trouble = ""
     for way in door.ways():
-        if not any(way):  # perhaps a node that has no door yet
+        if not any(way):  # perhaps a node without authentication
             return await _connect(protocol, client_address), protocol
         proven = await _prove(Opening(protocol, door, way, to), client_address)
         if not isinstance(proven, Unproven):
@@ -89,7 +88,7 @@ async def connect(
 
 
 async def _prove(opening: Opening, client_address: Address) -> asyncio.Transport | Unproven:
-    """Go through a door; the transport behind it, or what was missing. Raises Unreachable."""
+    """Connect and authenticate. Returns the transport or the refusal; raises Unreachable."""
     transport = await _connect(opening.first, client_address)
     is_through = False
     try:
@@ -126,14 +125,14 @@ async def _connect(protocol: Any, client_address: Address) -> asyncio.Transport:
 
 
 class _Question(Answers):
-    """One request on a connection of its own, and the wait for its response."""
+    """Waits for the response on a one-shot connection."""
 
     def __init__(self) -> None:
         super().__init__()
         loop = asyncio.get_running_loop()
         self.response: asyncio.Future[object] = loop.create_future()
 
-    def take(self, frame: Frame) -> None:
+    def on_frame(self, frame: Frame) -> None:
         if frame.type != FrameType.RESPONSE:
             raise ProtocolError("a request was answered by something else")
         if not self.response.done():
@@ -154,9 +153,9 @@ async def ask(
     seconds: float,
     door: Door | None = None,
 ) -> dict[str, object]:
-    """Send one request to the node beside `address` (an IP) and return the value it answers.
+    """Send one request to the node at `address`, which must have an IP, and return its answer.
 
-    Raises Unreachable, ProtocolError, or the error the other node answered, as its class.
+    Raises Unreachable, ProtocolError, or the error that the node answered with.
     """
     transport, question = await connect(_Question(), address, door)
     try:
@@ -195,7 +194,7 @@ def _error_of(code: str, text: str) -> RaftException:
 async def ask_any(
     text: str, op: str, args: dict[str, object], seconds: float, door: Door | None = None
 ) -> dict[str, object]:
-    """`ask` the addresses `text` stands for, one after the other, until one is reached."""
+    """`ask` each address that `text` resolves to, until one is reachable."""
     last: RaftException = Unreachable(f"{text} stands for no address")
     for address in await look_up(text):
         try:

@@ -1,25 +1,26 @@
-"""The log's way to the disk: what waits is written as one group, with one sync.
+"""Group commit: all waiting log writes go to disk together, with one sync.
 
-Jobs are handed over in order and heard of in the same order. While one group is written and
-synced, further jobs gather and become the next, so a slower disk makes larger groups and not a
-longer queue. An error is final: after a failed write or sync nobody knows what the disk holds, so
-the log stops and the node with it.
+Jobs complete in the order they were submitted. While one group is being written, new jobs
+accumulate into the next, so a slow disk makes groups larger instead of the queue longer. Errors are
+final: after a failed write or sync the disk's contents are unknown, so the node stops.
 
 Groups go to the pen, a thread outside the interpreter that writes each in one system call. Longer
 jobs (a new segment, a `Call`, syncing earlier unsynced writes) go to the helper, a Python thread.
 Only one of the two works at a time, so both can use the Wal, which allows a single writer.
 
-A job may say that the loop may wait for it. Then a small group is written by the loop itself, as
-long as groups are quick on average: waking the pen, and being woken by it, costs more than such a
-write. Where a disk is slow, or has been lately, and for jobs that do not say so, the loop does not
-wait.
+If its jobs allow it (`may_wait`) and the disk has been fast lately, the loop writes a small group
+itself. That is cheaper than waking the pen and being woken by it.
 
-Where the disk has no room for another segment, nothing is lost: the jobs stay, and are tried again
-as long as `on_full` wants. Only the log's beginning may go meanwhile (`compact`), which makes room.
+If there is no space for another segment, the jobs stay queued and are retried for as long as
+`on_full` allows. Only `compact` runs in the meantime, since it frees space.
 
-Modes, by what a loss of power may cost (a killed process costs nothing in any of them):
-`always` nothing; `everysec` up to a second of acknowledged writes; `never` whatever the kernel had
-not written. A new term or vote is synced in every mode: forgetting one could elect two leaders.
+A killed process loses nothing in any sync mode. A power failure may lose:
+
+    always     nothing
+    everysec   up to a second of acknowledged writes
+    never      whatever the kernel had not written
+
+A new term or vote is synced in every mode, because forgetting one could elect two leaders.
 """
 
 from __future__ import annotations
@@ -44,20 +45,19 @@ ALWAYS: Final = "always"
 EVERYSEC: Final = "everysec"
 NEVER: Final = "never"
 SYNC_SECONDS: Final = 1.0
-REST_SECONDS: Final = 0.3  # without jobs, then the log is sealed
+REST_SECONDS: Final = 0.3  # idle time before the log is sealed
 PREPARE_AGAIN_SECONDS: Final = 5.0
 FULL_AGAIN_SECONDS: Final = 0.1  # between tries on a full disk
-QUICK_US_MAX: Final = 1000  # the loop waits for a group if the last ones took no longer
+QUICK_US_MAX: Final = 1000  # the loop writes a group itself if recent ones took at most this
 QUICK_BYTES_MAX: Final = 1 << 16  # and if it is no larger
-SYNC_CLASSES: Final = 26  # of times: each is twice as long as the one before, the last is endless
-SLOW_US: Final = 50_000  # what took longer counts as this, so that 40 quick ones make up for it
+SYNC_CLASSES: Final = 26  # histogram buckets; each doubles, and the last is unbounded
+SLOW_US: Final = 50_000  # cap on one sample, so that 40 quick writes outweigh it
 
 
 class Write:
-    """Append one group of records (indexes ascending by one) under a hard state.
+    """Append records with consecutive indexes, together with a hard state.
 
-    `first_index` is that of records[0], and unused when there are none. `may_wait`: the loop may,
-    for a moment.
+    `first_index` is the index of records[0], if any. `may_wait` allows the loop to block briefly.
     """
 
     def __init__(
@@ -83,7 +83,7 @@ class Call(NamedTuple):
 
 
 class After(NamedTuple):
-    """Nothing to write, but what `done` does must wait for everything handed over before."""
+    """Call `done` once all earlier jobs have completed."""
 
     done: Callable[[], None]
 
@@ -92,7 +92,7 @@ Job = Write | Call | After
 
 
 class WalStats(NamedTuple):
-    """Counts since start; times in microseconds, of groups that were written and synced."""
+    """Counts since startup. Times are in microseconds, for writing and syncing a group."""
 
     groups: int
     fsyncs: int
@@ -121,7 +121,7 @@ NO_JOBS: Final = Group([], None, [])
 
 
 def _give_up(error: StorageError) -> StorageError | None:
-    """There is nobody who could make room."""
+    """The default `on_full`: fail at once."""
     return error
 
 
@@ -146,42 +146,42 @@ class LogWriter:
         self._loop.add_reader(self._bell, self._written)
         self._jobs: deque[Job] = deque()
         self._waiting = 0  # jobs handed over and not yet reported
-        self._group: Group | None = None  # under way; a helper's call has one, too
-        self._is_writing = False  # the pen, not the helper
-        self._is_synced = False  # the piece under the pen
-        self._fd = -1  # of the file it was last given
-        self._usual_us = 2.0 * QUICK_US_MAX  # what a piece takes; unknown yet
+        self._group: Group | None = None  # in progress, on the pen or the helper
+        self._is_writing = False  # the pen has the group
+        self._is_synced = False  # the pen's current write includes a sync
+        self._fd = -1  # the file of the pen's latest write
+        self._usual_us = 2.0 * QUICK_US_MAX  # average write time; assume slow at first
         self._is_stopped = self._is_finished = False
-        self._is_lost = False  # something could not be carried out
+        self._is_lost = False  # a job has failed
         self._vote: tuple[int, str] | None = None
         self._dirty_since: float | None = None  # when the oldest unsynced group was written
         self._is_sealed = True
         self._written_at = 0.0
-        self._look_timer: asyncio.TimerHandle | None = None
+        self._idle_timer: asyncio.TimerHandle | None = None
         self._upkeep: Thread | None = None
         self._upkeep_not_before = 0.0
         self.on_full: Callable[[StorageError], StorageError | None] = _give_up
-        self.on_reported: Callable[[], None] = lambda: None  # behind the last job of a group
+        self.on_reported: Callable[[], None] = lambda: None  # called after a group's last job
         self._is_blocked = False  # there was no room a moment ago
         self._full_timer: asyncio.TimerHandle | None = None
-        self._keep_from = self._kept_from = 0  # what the log is to begin with, and does
+        self._keep_from = self._kept_from = 0  # the wanted and the actual start of the log
         self._syncs = [0] * SYNC_CLASSES
         self._groups = self._fsyncs = self._fsync_us_sum = self._fsync_us_max = 0
 
     @property
     def is_idle(self) -> bool:
-        """True when every job handed over has been reported."""
+        """Whether every submitted job has been reported."""
         return self._waiting == 0
 
     def submit(self, job: Job) -> None:
-        """Hand over a job; returns at once."""
+        """Queue a job."""
         self._waiting += 1
         self._jobs.append(job)
         if self._group is None:
             self._advance()
 
     def compact(self, keep_from: int) -> None:
-        """Forget the log before `keep_from`, ahead of all jobs: they may wait for the room."""
+        """Drop the log before `keep_from`. This goes ahead of jobs, which may need the space."""
         self._keep_from = max(self._keep_from, keep_from)
         self._upkeep_not_before = 0.0
         if self._group is None:
@@ -193,11 +193,11 @@ class LogWriter:
         return WalStats(self._groups, self._fsyncs, mean, self._fsync_us_max, self._syncs)
 
     def stop(self, seconds_max: float) -> bool:
-        """Finish what was handed over, unreported, and end; False when that took too long."""
+        """Finish all jobs without reporting them, and stop. Returns False on a timeout."""
         self._is_stopped = True
         self._loop.remove_reader(self._bell)
-        if self._look_timer is not None:
-            self._look_timer.cancel()
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
         if self._full_timer is not None:
             self._full_timer.cancel()
         self._helper.run(partial(self._finish, seconds_max))
@@ -211,7 +211,7 @@ class LogWriter:
     # The next group
 
     def _advance(self) -> None:
-        """Begin what comes next, unless something is under way."""
+        """Start the next piece of work, unless one is in progress."""
         while self._group is None and not self._is_stopped:
             if self._keep_from > self._kept_from:
                 self._help(NO_JOBS, self._compact)
@@ -228,7 +228,7 @@ class LogWriter:
                 self._begin(self._gather())
 
     def _gather(self) -> Group:
-        """As many of the next jobs as one write can take."""
+        """Collect as many queued jobs as can share one write."""
         if len(self._jobs) == 1:
             job = self._jobs.popleft()
             if isinstance(job, Write):
@@ -280,42 +280,42 @@ class LogWriter:
             self._group = None
 
     def _must_sync(self, state: State) -> bool:
-        """Asked once for each group, in order: a new term or vote is synced in every mode."""
+        """Whether this group needs a sync. Call once per group, in order, to track the vote."""
         vote = (state.term, state.vote)
         is_new = vote != self._vote
         self._vote = vote
         return is_new or self._fsync == ALWAYS
 
     def _help(self, group: Group, call: Callable[[], None]) -> None:
-        """Let the helper run `call`; the group is reported when it has."""
+        """Run `call` on the helper, and then report the group."""
         self._group = group
         self._helper.run(partial(self._carry_out, call))
 
     # What the two threads report
 
     def _written(self) -> None:
-        """The pen's bell."""
+        """Handle the pen's doorbell."""
         clear(self._bell)
         group = self._group
         if self._is_writing and group is not None and self._is_landed(group):
-            self._loop.call_soon(self._go_on)
+            self._loop.call_soon(self._start_next_group)
 
     def _is_landed(self, group: Group) -> bool:
-        """Report the group under the pen, or that it is lost."""
-        error = self._take()
+        """Report the pen's group, or its failure. Returns whether it was written."""
+        error = self._collect_write()
         if error is not None:
             self._fail(error)
             return False
         self._report(group)
         return True
 
-    def _go_on(self) -> None:
-        """After this turn of the loop, so that what it brings is in the next group."""
+    def _start_next_group(self) -> None:
+        """Start the next group. Runs after the current turn, so as to include that turn's jobs."""
         self._group = None
         self._advance()
 
-    def _take(self) -> StorageError | None:
-        """What became of the piece under the pen; the error that the log is lost by."""
+    def _collect_write(self) -> StorageError | None:
+        """Collect the result of the pen's write. Returns the fatal error, if any."""
         try:
             took_us = self._pen.take()
         except OSError as error:
@@ -347,10 +347,10 @@ class LogWriter:
             self._advance()
 
     def _put_back(self, group: Group) -> None:
-        """Nothing of it was written for want of room: try again in a moment."""
+        """Requeue a group that found no space, and retry shortly."""
         self._is_lost = False
         self._jobs.extendleft(reversed(group.jobs))
-        self._vote = None  # as if it had not been seen
+        self._vote = None  # make the retry sync again
         self._is_blocked = True
         self._full_timer = self._loop.call_later(FULL_AGAIN_SECONDS, self._unblock)
 
@@ -362,28 +362,28 @@ class LogWriter:
         self._waiting -= len(group.jobs)
         if group.state is not None:
             self._written_at = monotonic()
-            if self._look_timer is None:
+            if self._idle_timer is None:
                 self._watch()
         if self._wal.wants_upkeep():
-            self._keep_up()
+            self._start_upkeep()
         for job in group.jobs:
             job.done()
         self.on_reported()
 
     def _fail(self, error: BaseException) -> None:
-        """Nothing is carried out or reported any more."""
+        """Stop running and reporting jobs."""
         self._is_stopped = self._is_lost = True
         self._on_error(error)
 
     def _count_group(self) -> None:
-        """A group was written and is not synced yet."""
+        """Count a group that is written but not synced."""
         self._groups += 1
         self._is_sealed = False
         if self._dirty_since is None:
             self._dirty_since = monotonic()
 
     def _count_sync(self, took_us: int) -> None:
-        """All that was written is synced now."""
+        """Count a sync, which covers everything written so far."""
         self._dirty_since = None
         self._fsyncs += 1
         self._fsync_us_sum += took_us
@@ -394,7 +394,7 @@ class LogWriter:
     # On the helper thread
 
     def _carry_out(self, call: Callable[[], None]) -> None:
-        """Remember a failure before the loop hears of it: nothing may be written behind it."""
+        """Run `call`, and record a failure at once so that nothing is written after it."""
         try:
             call()
         except BaseException:
@@ -425,7 +425,7 @@ class LogWriter:
         self._count_sync(int((monotonic() - started) * 1e6))
 
     def _seal(self) -> None:
-        """The log fell idle: let it say that everything so far is synced."""
+        """Record in the idle log that everything so far is synced."""
         self._wal.seal()
         self._is_sealed = True
 
@@ -433,7 +433,7 @@ class LogWriter:
         """Carry out everything that is left; the loop waits for it."""
         if not self._pen.wait(seconds_max) or self._is_lost:
             return
-        if self._is_writing and self._take() is not None:
+        if self._is_writing and self._collect_write() is not None:
             return
         while self._jobs:
             job = self._jobs.popleft()
@@ -451,12 +451,12 @@ class LogWriter:
         return self._fsync == EVERYSEC and since is not None and monotonic() >= since + SYNC_SECONDS
 
     def _watch(self) -> None:
-        """See to it that what was just written is synced and sealed in time."""
+        """Schedule the sync and the seal for what was just written."""
         if self._fsync != NEVER:
-            self._look_timer = self._loop.call_later(REST_SECONDS, self._look)
+            self._idle_timer = self._loop.call_later(REST_SECONDS, self._on_idle_timer)
 
-    def _look(self) -> None:
-        self._look_timer = None
+    def _on_idle_timer(self) -> None:
+        self._idle_timer = None
         if self._is_stopped or self._is_sealed:
             return
         if self._group is None and not self._jobs:
@@ -465,10 +465,10 @@ class LogWriter:
             elif monotonic() >= self._written_at + REST_SECONDS and self._dirty_since is None:
                 self._help(NO_JOBS, self._seal)
                 return
-        self._look_timer = self._loop.call_later(REST_SECONDS, self._look)
+        self._idle_timer = self._loop.call_later(REST_SECONDS, self._on_idle_timer)
 
-    def _keep_up(self) -> None:
-        """Make and delete segments beside the writing: it takes longer than many groups."""
+    def _start_upkeep(self) -> None:
+        """Create and delete segments in the background, since that is far slower than a write."""
         if self._upkeep is not None and self._upkeep.is_alive():
             return
         if monotonic() < self._upkeep_not_before:
@@ -489,5 +489,5 @@ class LogWriter:
         except StorageError as error:  # nothing is lost: the current segment still has room
             self._upkeep_not_before = monotonic() + PREPARE_AGAIN_SECONDS
             if error.errno in FULL:
-                return  # others see to that
+                return  # `Room` handles a full disk
             tell(self._loop, self._on_note, f"the next log segment cannot be made yet: {error}")

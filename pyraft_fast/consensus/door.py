@@ -277,7 +277,7 @@ class Opening(Answers):
             self.done.set_result(Unproven(str(error)))
         self.first = self._transport = None
 
-    def take(self, frame: Frame) -> None:
+    def on_frame(self, frame: Frame) -> None:
         if frame.type == FrameType.REFUSE:
             raise Unproven(Fields(frame.header, "a refusal").text("reason", 2048))
         if frame.type == FrameType.CHALLENGE and len(self._nonces) == 1:

@@ -37,7 +37,7 @@ class _Channel(Answers):
         self.welcome: asyncio.Future[Refusal | Exception | None] = loop.create_future()
         self.lost: asyncio.Future[None] = loop.create_future()
 
-    def take(self, frame: Frame) -> None:
+    def on_frame(self, frame: Frame) -> None:
         if self.welcome.done():
             raise ProtocolError("the called node spoke out of turn")
         self.welcome.set_result(_read_welcome(frame.type, frame.header))

@@ -1,25 +1,23 @@
-"""The writer of the log: what was appended and synced is found again after any crash.
+"""The write-ahead log: whatever was appended and synced survives any crash.
 
-It decides when a segment is full, what is durable, and which files may go. It does not know what
-entries mean, when to sync (the caller's policy) or what a snapshot holds.
+This module decides when a segment is full, what is durable and which files may be deleted. It does
+not interpret entries or snapshots, and the caller decides when to sync. Its rules are:
 
-Rules it holds:
+- Each group is one write, directly after the previous one, into blocks that hold durable zeros. A
+  crash therefore leaves a prefix of the groups, and a torn write can be told from corruption.
+- A new segment gets its name only after the current one is fully synced, and after its own first
+  group, which repeats the hard state, is durable. So only the last segment can be torn, and
+  deleting the oldest never loses a vote.
+- A failed write is zeroed and synced before anything else is written there. If that fails, or any
+  sync does, this process cannot write the log any more.
+- The end of each segment is reserved for groups without commands, so that a node can start and be
+  elected when the disk has no space for another segment.
 
-- One write per group, behind the last one, into blocks that already hold durable zeros. So a
-  crash leaves a prefix of the groups, and whatever else it leaves can be told from damage.
-- The next segment gets its name only when the current one is synced to its last byte, and it
-  itself, with a first group repeating the hard state, is durable. So only the last segment can
-  be torn, and the oldest may be deleted at any time without losing a vote.
-- A write that failed is taken back (zeros, synced) before anything else is written there. If that
-  cannot be done, or a sync failed, the log is done for in this process.
-- The end of a segment is kept for groups without commands: a node can be started, and elected,
-  when the disk has no room for another segment.
-
-Threads: what writes (`append`, `stage`, `landed`, `lost`, `sync`, `seal`, `reset`, `compact`,
-`close`) belongs to one writer at a time; `prepare_next` and `delete_old` to one background thread,
-the writer's or another; `read`, `first`, `last` and `wants_upkeep` to any. One lock guards the
-table of positions and segments. The writer never holds it during a write or sync, so a reader waits
-microseconds at most; a reader holds it while it reads.
+One writer at a time may call `append`, `stage`, `landed`, `lost`, `sync`, `seal`, `reset`,
+`compact` and `close`. One background thread, which may be the writer, calls `prepare_next` and
+`delete_old`. Any thread may use `read`, `first`, `last` and `wants_upkeep`. A lock guards the table
+of positions and segments. Readers hold it while they read. The writer never holds it during I/O, so
+readers wait microseconds at most.
 """
 
 from __future__ import annotations
@@ -59,7 +57,7 @@ from pyraft_fast.storage.segments import (
 )
 from pyraft_fast.storage.spares import Spares, remove_temporary
 
-START_DICE_BITS: Final = 10  # the lowest of the number of a start
+START_DICE_BITS: Final = 10  # random low bits of a start number
 _HEAD_ROOM_BYTES = 1024  # segment record and first group of a new segment, generously
 _RESERVE_BYTES = 4096  # at the end of a segment, or an eighth of it if that is less
 
@@ -75,7 +73,7 @@ class Piece:
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Wal:
-    """The log on disk of one node. Make it with `Wal.open`."""
+    """One node's log on disk. Create it with `Wal.open`."""
 
     def __init__(self, folder: str, identity: Identity, disk: Disk, segment_bytes: int) -> None:
         self._folder = folder
@@ -92,8 +90,8 @@ class Wal:
         self._state: State = HardState(0, "", 0)
         self._last_term = 0
         self._start = 0
-        self._end = 0  # of what was written to the current segment
-        self._durable = 0  # up to where the current segment is synced
+        self._end = 0  # the write offset in the current segment
+        self._durable = 0  # the offset up to which it is synced
         self._sealed = 0  # `_end` when the last group written was a seal
         self._dead = ""  # why this log cannot be written any more
 
@@ -101,9 +99,9 @@ class Wal:
 
     @staticmethod
     def identity(folder: str, nid: str, disk: Disk = OS_DISK) -> Identity | None:
-        """Whose log lies in `folder`; None if there is none yet.
+        """The identity of the log in `folder`, or None if there is no log.
 
-        Raises StorageError, DamagedFile.
+        Raises StorageError or DamagedFile.
         """
         segments = find_segments(disk, folder, nid)
         return segments[-1].head.identity if segments else None
@@ -120,15 +118,12 @@ class Wal:
         disk: Disk = OS_DISK,
         segment_bytes: int = SEGMENT_BYTES,
     ) -> tuple[Wal, Recovered]:
-        """Recover the log of `nid`, or make one for (cluster, incarnation) where there is none.
+        """Recover the log of `nid`, or create one for (cluster, incarnation) if there is none.
 
-        A `cluster` or `incarnation` other than 0 must be the one found. `start` numbers this
-        opening, unless there were higher numbers: then it gets one of the next. Everything that
-        `Recovered` tells is durable when this returns, the number of the start as well. Whether
-        the log joins the newest snapshot is the caller's to check: entries must begin at its
-        index + 1 at the latest.
-
-        Raises StorageError, DamagedFile.
+        A nonzero `cluster` or `incarnation` must match an existing log. `start` numbers this run,
+        and is raised if an earlier run had a higher number. Everything in `Recovered`, including
+        that number, is durable on return. The caller must check that there is no gap between the
+        newest snapshot and the log. Raises StorageError or DamagedFile.
         """
         remove_temporary(disk, folder, nid)
         found = read_log(disk, folder, nid)
@@ -173,14 +168,14 @@ class Wal:
         )
 
     def _take_over(self, found: LogOnDisk, start: int) -> None:
-        """Go on with what was found: open the files, cut the torn end, make all of it durable."""
+        """Open an existing log, erase its torn end, and make it all durable."""
         for segment in found.segments:
             newest = segment is found.segments[-1]
             self._files.append(self._open_file(segment, newest))
         self._positions = found.positions
         self._state = found.state
         self._last_term = found.last_term
-        # Where the clock was set back, the dice in `start` still tell apart two that begin here.
+        # If the clock was set back, the random bits still distinguish two copies of this log.
         behind = found.start + max(1, start % (1 << START_DICE_BITS))
         self._start = start if start > found.start else behind
         self._end = self._durable = found.end
@@ -190,8 +185,8 @@ class Wal:
                 self._disk, file.fd, file.head.size_bytes - found.durable, found.durable
             )
             kept = found.end - found.durable
-            # Written once more, for what was read may be in memory only: after a failed sync
-            # the system shows bytes that never reached the disk, and takes them for written.
+            # Rewrite the tail, which may exist only in memory. After a failed sync the kernel still
+            # returns bytes that never reached the disk, and considers them clean.
             write_all(self._disk, file.fd, data[:kept], found.durable)
             write_zeros(self._disk, file.fd, found.end, found.durable + len(data.rstrip(b"\0")))
             self._disk.fdatasync(file.fd)
@@ -207,7 +202,7 @@ class Wal:
             raise failed("open", segment.path, error) from error
         return OpenSegment(fd, segment.path, segment.head)
 
-    # What there is
+    # Properties
 
     @property
     def first(self) -> int:
@@ -230,16 +225,16 @@ class Wal:
     # Writing
 
     def append(self, state: State, records: Sequence[bytes]) -> None:
-        """Write one group: the hard state and `records` (sealed, indexes ascending by one).
+        """Write one group: the hard state and sealed `records` with consecutive indexes.
 
-        A record whose index is already in the log replaces that entry and all behind it. Nothing
-        is durable before `sync`. Writer thread.
+        A record whose index is already in the log replaces that entry and all later ones. Nothing
+        is durable until `sync`. Writer thread.
 
-        Raises StorageError when nothing of the group was taken (its errno tells why, for example
-        ENOSPC; the log stands as before and the call may be repeated), or when the log is dead.
+        Raises StorageError if the log is dead or the group was not written. In the second case the
+        log is unchanged, errno gives the reason (such as ENOSPC), and the call may be retried.
         """
         first_index, term = self._check(state, records)
-        size = sum(map(len, records))  # of the group, but for a little
+        size = sum(map(len, records))  # nearly the size of the group
         if self._fits(size):
             group, places = self._encode(state, records)
             size = len(group)
@@ -260,11 +255,11 @@ class Wal:
         self._accept(state, len(group), first_index, term, places)
 
     def stage(self, state: State, records: Sequence[bytes], synced: bool) -> Piece | None:
-        """What `append` would write, for the caller to write at once and to report by `landed`.
+        """Return the bytes that `append` would write, for the caller to write itself.
 
-        None where that is not all there is to it: a new segment is due, or, if the caller is to
-        sync just this piece (`synced`), there is something before it that is not durable. Then
-        `append` is to be called. Until `landed` nothing else may be. Writer thread.
+        The caller must then call `landed` before any other writing method. Returns None if one
+        write is not enough and `append` must be used: a new segment is due, or the caller will sync
+        only this piece (`synced`) and earlier data are not durable. Writer thread.
         """
         first_index, term = self._check(state, records)
         file, end = self._files[-1], self._end
@@ -277,12 +272,12 @@ class Wal:
         return Piece(file.fd, group, end)
 
     def landed(self, synced: bool) -> None:
-        """The staged piece is written, and durable if it was to be synced. Writer thread."""
+        """Record that the staged piece is written, and durable if `synced`. Writer thread."""
         if synced:
             self._durable = self._end
 
     def lost(self, error: OSError) -> StorageError:
-        """The staged piece could not be written: the log is dead, the error says why."""
+        """Mark the log as dead because writing the staged piece failed, and return the error."""
         problem = failed("append to", self._files[-1].path, error)
         self._dead = str(problem)
         return problem
@@ -290,9 +285,9 @@ class Wal:
     def sync(self) -> None:
         """Make everything appended durable. Writer thread.
 
-        Raises StorageError, and from then on always: after a failed sync the system forgets which
-        bytes did not reach the disk, so a second try would report success and prove nothing. Only
-        a new start, which reads and writes again what there is, can find out.
+        Raises StorageError, and keeps doing so. After a failed sync the kernel forgets which bytes
+        did not reach the disk, so a retry would succeed without proving anything. Only a restart,
+        which rewrites the tail, can recover.
         """
         self._check_alive()
         if self._durable < self._end:
@@ -300,10 +295,10 @@ class Wal:
             self._durable = self._end
 
     def seal(self) -> None:
-        """Sync, and write a group that says so; damage to any byte before it then shows.
+        """Sync, and write a group that records it, so that any earlier corruption is detectable.
 
-        Worth doing when the log falls idle: otherwise the next group does it. Writer thread.
-        Raises StorageError.
+        Call this when the log goes idle; otherwise the next group has the same effect. Writer
+        thread. Raises StorageError.
         """
         if self._sealed == self._end:
             return
@@ -313,10 +308,10 @@ class Wal:
         self._sealed = self._end
 
     def reset(self, index: int, term: int, state: State) -> None:
-        """Forget all entries: the log goes on at `index` + 1, behind a snapshot.
+        """Drop all entries, and continue after a durable snapshot at `index`.
 
-        The snapshot must be durable before. Durable when this returns; the older segments are
-        deleted. Writer thread. Raises StorageError (repeat it, or go on with the old log).
+        On return the change is durable and older segments are deleted. Writer thread. After a
+        StorageError, retry or keep using the old log.
         """
         self._check_alive()
         hard = HardState(state.term, state.vote, state.commit)
@@ -343,15 +338,15 @@ class Wal:
             for file in self._files[:-1]:
                 behind = self._positions.first_behind(file.head.sequence)
                 if behind > keep_from or behind == end != self._files[-1].head.first_index:
-                    break  # needed, or nothing behind it tells where the log ends
+                    break  # still needed, or no later segment shows where the log ends
                 count += 1
         if count:
-            self.sync()  # what replaced entries of those segments must not be lost after them
+            self.sync()  # entries that overwrote those in these segments must be durable first
         self._drop_oldest(count)
         return count
 
     def bytes_from(self, index: int) -> int:
-        """Length of the segments with entry `index` and all behind it; 0 where there is none."""
+        """The size of the segments from the one with entry `index` on, or 0 if there are none."""
         with self._lock:
             index = max(index, self._positions.first)
             if index > self._positions.last:
@@ -361,8 +356,9 @@ class Wal:
             return sum([file.head.size_bytes for file in self._files[begin:]])
 
     def leave(self, room_bytes: int, index: int = 0) -> None:
-        """Make no new segments that would leave less room than that on the disk, and, if `index` is
-        given, as much again as there is of the log from there on. Any thread.
+        """Keep `room_bytes` of the disk free when creating segments. Any thread.
+
+        If `index` is given, the size of the log from there on is added to that.
         """
         self._left = (room_bytes, index)
 
@@ -372,11 +368,11 @@ class Wal:
 
     @property
     def is_alive(self) -> bool:
-        """False when nothing can be written any more in this process."""
+        """Whether this process can still write the log."""
         return not self._dead
 
     def begin_of_last(self, bytes_max: int, index: int) -> int:
-        """First entry of the segments with the last `bytes_max` up to `index`; 0 if it is gone."""
+        """The first entry of the segments with the `bytes_max` before `index`; 0 if it is gone."""
         with self._lock:
             if not self._positions.first <= index <= self._positions.last:
                 return 0
@@ -388,15 +384,15 @@ class Wal:
             return self._positions.first_behind(sequence - 1)
 
     def wants_upkeep(self) -> bool:
-        """Should `prepare_next` and `delete_old` be called? Any thread."""
+        """Whether `prepare_next` and `delete_old` have work to do. Any thread."""
         return self._old.are_there or self._spares.wanted()
 
     def prepare_next(self, uncached: bool = False) -> None:
-        """Make the next segment ahead of need: writes and syncs a whole segment of zeros.
+        """Preallocate the next segment by writing and syncing zeros. Background thread.
 
-        Without it the writer makes the segment when it needs it, and everyone waits. One
-        background thread. Raises StorageError (no harm done; the writer will try itself).
-        `uncached`: groups are written past the page cache, so the zeros may be, too.
+        Otherwise the writer has to do that while everyone waits. `uncached` means that groups
+        bypass the page cache, so the zeros may too. A StorageError is harmless, because the writer
+        will try again itself.
         """
         self._spares.prepare(uncached)
 
@@ -432,25 +428,25 @@ class Wal:
             raise StorageError(f"the log in {self._folder} cannot be written: {self._dead}")
 
     def _check(self, state: State, records: Sequence[bytes]) -> tuple[int, int]:
-        """May this group be written? Returns its first index and the term of its last record."""
+        """Validate a group, and return its first index and the term of its last record."""
         self._check_alive()
         if state.term < self._state.term:
             raise broken("terms never go back", state, self._state)
         return check_records(records, self._positions.last, self._state.commit)
 
     def _fits(self, size: int) -> bool:
-        """Whether the current segment takes so many bytes more."""
+        """Whether `size` more bytes fit in the current segment."""
         return self._end + size <= self._limit()
 
     def _encode(self, state: State, records: Sequence[bytes]) -> tuple[bytes, list[int]]:
-        """A group for the next place of the current segment, and the places of its records."""
+        """Encode a group for the current offset. Also returns the offsets of its records."""
         head = self._files[-1].head
         return encode_group(head, self._end, state, self._start, self._durable, records)
 
     def _accept(
         self, state: State, size: int, first_index: int, last_term: int, places: list[int]
     ) -> None:
-        """Take a group of `size` bytes for a part of the log."""
+        """Record a group of `size` bytes as part of the log."""
         self._state = state
         if places:
             with self._lock:
@@ -459,15 +455,15 @@ class Wal:
         self._end += size
 
     def _write(self, group: bytes) -> None:
-        """Put `group` behind what was written. Takes a failed write back before it raises."""
+        """Write `group` at the end of the log. A failed write is undone before this raises."""
         file = self._files[-1]
         try:
             write_all(self._disk, file.fd, group, self._end)
         except OSError as error:
             problem = failed("append to", file.path, error)
             try:
-                # Whatever arrived must be gone for good before the next group is written over
-                # it; else a crash could mix the two into something that looks damaged.
+                # Erase the partial write durably before the next group overwrites it. Otherwise a
+                # crash could mix the two into something that looks corrupt.
                 write_zeros(self._disk, file.fd, self._end, self._end + len(group))
                 self._disk.fdatasync(file.fd)
             except OSError as second:
@@ -493,7 +489,7 @@ class Wal:
             raise problem from error
 
     def _limit(self) -> int:
-        """Up to where commands may be written in the current segment."""
+        """The offset up to which the current segment accepts commands."""
         size_bytes = self._files[-1].head.size_bytes
         return size_bytes - min(_RESERVE_BYTES, size_bytes // 8)
 
@@ -506,10 +502,10 @@ class Wal:
         room_bytes: int = 0,
         is_urgent: bool = False,
     ) -> None:
-        """Go on in a new segment that has room for `room_bytes`; durable when this returns.
+        """Switch to a new segment with space for `room_bytes`, and make it durable.
 
-        Its first group repeats `state` and holds `records`. Raises StorageError; then the old
-        segment is still the current one, unless the log is dead.
+        Its first group repeats `state` and holds `records`. After a StorageError the old segment is
+        still current, unless the log is dead.
         """
         if self._files:
             self.sync()
@@ -538,14 +534,14 @@ class Wal:
         self._sync_folder()
 
     def _free_path(self, first_index: int, sequence: int) -> str:
-        """A path no file has: the first index alone may have been used before a truncation."""
+        """Choose an unused path. The same first index may have been used before a truncation."""
         name = names.segment_name(self._identity.nid, first_index)
         if name in self._disk.listdir(self._folder):
             name = names.segment_name(self._identity.nid, first_index, sequence)
         return names.joined(self._folder, name)
 
     def _drop_oldest(self, count: int) -> None:
-        """Let go of the oldest `count` segments."""
+        """Close the oldest `count` segments and queue them for deletion."""
         with self._lock:
             dropped, self._files = self._files[:count], self._files[count:]
             for file in dropped:
@@ -557,10 +553,10 @@ class Wal:
     # Reading
 
     def read(self, lo: int, hi: int, bytes_max: int) -> list[Entry]:
-        """Entries `lo` up to `hi` (excluded): at least one, then as many as `bytes_max` allows.
+        """Read entries in [lo, hi): at least one, and then as many as fit in `bytes_max`.
 
-        [] where `lo` is not in the log (any more, or yet). Entries need not be durable. Any
-        thread. Raises DamagedFile, StorageError.
+        Returns [] if `lo` is not in the log. The entries may not be durable yet. Any thread. Raises
+        DamagedFile or StorageError.
         """
         with self._lock:
             return read_entries(self._disk, self._files, self._positions, lo, hi, bytes_max)

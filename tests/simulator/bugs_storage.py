@@ -29,7 +29,7 @@ LOG: Final[list[Bug]] = [
         "failed-sync-ignored",
         "the system could not sync, and the log goes on as if it had",
         (f"{_WAL}_sync_file", "raise problem from error", 'self._dead = ""'),
-        (f"{_WRITER}_take", "return self._wal.lost(error)", "took_us = 0"),
+        (f"{_WRITER}_collect_write", "return self._wal.lost(error)", "took_us = 0"),
         seeds=300,
     ),
     bug(
