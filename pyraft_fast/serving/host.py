@@ -15,7 +15,7 @@ logger = logging.getLogger(__name__)
 class Host(Protocol):
     """The node as its engine sees it.
 
-    Callbacks are methods of the names in `callbacks.EVENTS`; each is optional.
+    Callbacks are methods such as `on_leader`; each is optional.
     """
 
     @property
