@@ -40,4 +40,4 @@ cdef class Reader:
     cpdef bint write_idle(self, Origin origin, Row row, words) except -1
     cdef bint _answer_idle(self, Origin origin, ReadGroup group, Row row, words) except -1
     cpdef sample_idle(self, Row row, words)
-    cdef _look(self, Row row, words)
+    cdef _try_idle(self, Row row, words)
