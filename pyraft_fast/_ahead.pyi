@@ -1,4 +1,4 @@
-"""Keys looked up ahead of the handlers, which then find them in the caches."""
+"""Prefetch keys before their handlers run, so that the handlers find them in the CPU cache."""
 
 from collections import deque
 from typing import Any

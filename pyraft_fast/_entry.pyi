@@ -1,4 +1,4 @@
-"""The log record and the values in it: one format for the log on disk, peers and the ring."""
+"""Log records and their values: one format for the disk, the peers and the ring."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final, NoReturn, TypeAlias, final

@@ -1,4 +1,4 @@
-"""Redis' glob patterns, with a bound on how long all matching with one of them may take."""
+"""Redis' glob patterns, with a limit on the total matching time per pattern."""
 
 from typing import final
 

@@ -1,4 +1,4 @@
-"""Free memory inside this process, and which keys were used lately."""
+"""How much memory this process uses, and which keys were used recently."""
 
 from collections.abc import Callable, Iterable
 from typing import Any, final

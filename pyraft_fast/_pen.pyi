@@ -1,4 +1,4 @@
-"""Writes to files while the interpreter does something else."""
+"""The pen: a native thread that writes the log while the interpreter does other work."""
 
 from typing import final
 

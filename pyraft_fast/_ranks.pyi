@@ -1,4 +1,4 @@
-"""Members in the order of their scores: the sorted list that sorted sets look places up in."""
+"""The sorted list behind sorted sets: members ordered by score, and then by their bytes."""
 
 from collections.abc import Iterable
 from typing import Any, final

@@ -1,4 +1,4 @@
-"""What is asked of the system: clocks, doorbells, memory, an exit status."""
+"""System calls: clocks, doorbells, returning memory, and the exit status."""
 
 __pyx_capi__: dict[str, object]  # what other compiled modules call directly
 

@@ -1,4 +1,4 @@
-"""What nodes say to each other: entries, messages, and the frames that carry them as bytes."""
+"""The wire format between nodes: entries, messages, and the frames that carry them."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum

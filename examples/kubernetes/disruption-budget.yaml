@@ -1,4 +1,4 @@
-# Machines are emptied one by one: two of three nodes have to stay.
+# Drain one machine at a time: two of the three nodes must stay up.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -12,7 +12,7 @@ images:
     newTag: latest
 secretGenerator:
   - name: pyraft-fast
-    files: # make them first, they are yours alone
+    files: # create these first, and keep them secret
       - password
       - cluster-secret
 generatorOptions:

@@ -1,4 +1,4 @@
-# Port 5011 is for the nodes among themselves.
+# Port 5011 is only for traffic between nodes.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

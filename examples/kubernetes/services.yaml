@@ -1,4 +1,4 @@
-# Names of the single nodes, for each other. They have them before they are ready: nodes that found a
+# DNS names for the individual nodes. They are published before a node is ready: the nodes of a new
 # cluster have to find each other first, and one that comes back has to be found at its new address.
 apiVersion: v1
 kind: Service

@@ -50,7 +50,7 @@ spec:
             - {name: redis, containerPort: 5010}
             - {name: nodes, containerPort: 5011}
             - {name: http, containerPort: 8080}
-          startupProbe: # a long log takes its time
+          startupProbe: # replaying a long log takes time
             httpGet: {path: /livez, port: http}
             periodSeconds: 2
             failureThreshold: 300

@@ -1,4 +1,4 @@
-# A start for Prometheus: prometheus --config.file=prometheus.yml
+# A minimal configuration: prometheus --config.file=prometheus.yml
 scrape_configs:
   - job_name: pyraft
     scrape_interval: 10s

@@ -89,7 +89,7 @@ async def announce(driver: Driver, control: Control, node: Announcer) -> None:
             node.crash(error)
             return
         except RaftException as error:
-            node.log(logging.ERROR, f"the cluster does not take this node: {error}")
+            node.log(logging.ERROR, f"the cluster refuses this node: {error}")
             return
         await asyncio.sleep(AGAIN_SECONDS * rng.uniform(0.5, 1.5))
 

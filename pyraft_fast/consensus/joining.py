@@ -358,7 +358,7 @@ class Joiner:
             except (Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
                 reason = f"not joined yet: {error}"
             except RaftException as error:
-                raise StartError(f"the cluster does not take this node: {error}") from error
+                raise StartError(f"the cluster refuses this node: {error}") from error
         return reason
 
     def _why(self, silent: Sequence[str]) -> str:

@@ -102,7 +102,7 @@ def open_log(settings: Settings, found: Found, start: int = 1) -> Recovered:
         hard = HardState(max(hard.term, snapshot.term), hard.vote, snapshot.index)
         wal.reset(snapshot.index, snapshot.term, hard)
         configs, last_term = [], snapshot.term
-        notes.append(f"the log restarts behind the snapshot of index {snapshot.index}")
+        notes.append(f"the log restarts after the snapshot of index {snapshot.index}")
     membership = Membership(cluster)
     if snapshot is not None and snapshot.membership:
         membership = Membership.decode(snapshot.membership)
@@ -128,7 +128,7 @@ def _prune(settings: Settings) -> list[str]:
     try:
         snapshots.prune(settings.folder, settings.nid)
     except StorageError as error:
-        return [f"older snapshots stay for now: {error}"]
+        return [f"could not delete older snapshots: {error}"]
     return []
 
 

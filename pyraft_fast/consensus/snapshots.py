@@ -333,7 +333,7 @@ class SnapshotReceiver:
     def _pruned(self, pruning: asyncio.Future[list[str]]) -> None:
         error = None if pruning.cancelled() else pruning.exception()
         if error is not None:
-            self._host.log(logging.WARNING, f"older snapshots stay for now: {error}")
+            self._host.log(logging.WARNING, f"could not delete older snapshots: {error}")
 
     def offered(self, nid: str, header: object) -> None:
         """Handle an offer from `nid`. Raises ProtocolError."""

@@ -89,7 +89,7 @@ def test_a_log_that_ends_before_the_snapshot_restarts_behind_it(settings: Settin
     raft, found = recovered(settings)
     assert (raft.log.first, raft.log.last, raft.log.commit) == (11, 10, 10)
     assert (raft.term, raft.membership) == (4, MEMBERSHIP)
-    assert "restarts behind the snapshot of index 10" in found.notes[-1]
+    assert "restarts after the snapshot of index 10" in found.notes[-1]
 
 
 def test_the_clock_never_falls_behind_the_snapshot(settings: Settings) -> None:
@@ -175,4 +175,4 @@ def test_a_snapshot_that_cannot_be_deleted_stops_nobody(
 
     write_log(settings, [1] * 12, HardState(1, "", 12))
     monkeypatch.setattr(recovery.snapshots, "prune", fails)
-    assert recovered(settings)[1].notes == ["older snapshots stay for now: cannot delete it"]
+    assert recovered(settings)[1].notes == ["could not delete older snapshots: cannot delete it"]

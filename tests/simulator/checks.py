@@ -359,7 +359,7 @@ class Checks:
     @loud
     def node_failed(self, machine: Machine, text: str) -> None:
         """A node stopped by itself: a fault that it met must be the reason, and it must say so."""
-        if machine.wants_out and text.startswith("the cluster does not take this node"):
+        if machine.wants_out and text.startswith("the cluster refuses this node"):
             return  # it was removed before it knew that it had been taken in
         if text == "the node was stopped while it started" and machine.is_told_to_stop:
             return
