@@ -172,7 +172,7 @@ def test_it_starts_and_leads_alone_and_others_can_replay_its_log(tmp_path: Path)
     assert raft.is_leader
     assert raft.log.commit == LAST + 4
     newcomer = RaftLog(found.wal, 1, 0)
-    newcomer.found(Membership(NEW))
+    newcomer.set_base_membership(Membership(NEW))
     for entry in found.wal.read(1, LAST + 4, 10**9):
         newcomer.append(entry)  # holds every membership against the one before
     assert newcomer.membership.members == (ME,)

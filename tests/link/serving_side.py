@@ -207,13 +207,17 @@ class Server(Shard):
             halted=False, loading=False, done=lambda *_: True, turn=lambda: True,
             heard=idle, drop=idle, hold=idle, tell=idle, go_on=idle, log_error=idle,
             applied=idle, update_status=idle, has_migrated=False, is_settled=True,
-            begin=idle, all_touched=idle,
+            begin=idle, all_touched=idle, is_attended=lambda: False, resume=idle, open=idle,
+            entries_skipped=idle, currency_changed=idle,
             ask_again=idle, begin_load=idle, hears=lambda: False, foreign={},
             mine=SimpleNamespace(offers={}),
             ended=self._again,
             store=SimpleNamespace(
                 changes=SimpleNamespace(on_replaced=idle),
-                databases=SimpleNamespace(users=SimpleNamespace(look=idle)),
+                databases=SimpleNamespace(
+                    users=SimpleNamespace(look=idle),
+                    enter=lambda _: SimpleNamespace(data=SimpleNamespace(pairs=list)),
+                ),
             ),
         )  # fmt: skip
         loop: Any = Loop()
@@ -224,8 +228,9 @@ class Server(Shard):
         self.own = Proposals()
         self.proposer: Any = self.own
         self.applier: Any = Applier(dice, cluster, files, self.own)
-        self.host = self.callbacks = self.gate = self.front = self.guard = quiet
-        self.waits: Any = Nobody()
+        self.gate = self.reader = quiet
+        self.host = self.callbacks = self.read_queue = self._owner = self.guard = quiet
+        quiet.waits = Nobody()
         self.versions = self.rows = self.expiry = self.clocks = quiet
         self.standstill: Any = NoStandstill()
         self.requests = self.restarts = self.started = quiet
@@ -236,10 +241,11 @@ class Server(Shard):
         self.role = self._said = NO_ROLE
         self.cluster = 0
         self._fatal = None
+        self._barrier = quiet  # pending for ever: no client here waits for it
         self._taken = deque()
         self._loading = self._after_load = None
-        self._drain_soon, self._settle_soon = Soon(loop, self.drain), Soon(loop, self.settle)
-        self.is_stopping = False
+        self._drain_soon, self.settle_soon = Soon(loop, self.drain), Soon(loop, self.settle)
+        self.is_stopping = self.is_current = False
         self.writing: deque[tuple[int, int]] = deque()  # snapshots of its own
         self.contexts = 0
         self._start_consensus()
@@ -259,7 +265,7 @@ class Server(Shard):
     def _role(self, now: RoleFact) -> None:
         self._said = self.role = now
 
-    def _arm(self) -> None:
+    def arm(self) -> None:
         """Nobody waits for so long here that it would be given up."""
 
     def _again(self, _: str) -> None:
@@ -295,4 +301,4 @@ class Server(Shard):
         if self.writing:
             index, term = self.writing.popleft()
             self.saving.known(index)
-            self._snapshot_taken(self.files.add(index), index, term)
+            self.snapshot_taken(self.files.add(index), index, term)
