@@ -87,7 +87,7 @@ def test_without_a_leader_commands_wait_then_surely_did_not_happen(
         assert client.ask("GET k").startswith("-CLUSTERDOWN")
         assert log.proposals == []
         client.send("SET k 2", "GET k")
-        node.in_loop(lambda: node.consensus().events.role(LEADER))
+        node.in_loop(lambda: node.consensus().events.role(log.role))
         assert [client.reply(), client.reply()] == ["OK", "2"]
         with pytest.raises(ClusterDown):
             node.in_loop(lambda: node.consensus().events.role(NO_LEADER))
