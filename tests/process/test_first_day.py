@@ -206,7 +206,7 @@ def test_what_cannot_be_used_is_named(words: list[str], said: str, tmp_path: Pat
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["-l", "note"], "note is no snapshot, neither of this program nor of pyraft"),
+        (["-l", "note"], "note is not a snapshot of this program or of pyraft"),
         (["-l", "none"], "cannot read none: No such file or directory"),
         (["--dir", "note"], "{}/note is a file, where a folder is wanted"),
         (["--dir", "note/n1"], "cannot make folder {}/note/n1: Not a directory"),

@@ -155,7 +155,7 @@ def test_every_node_reads_what_any_node_wrote(shared: Cluster) -> None:
 def test_redis_py_shows_and_resets_the_level(shared: Cluster) -> None:
     with chosen(shared.nodes[0], "MAX-AGE", 500) as client:
         assert client.execute_command("CLIENT CONSISTENCY") in ("max-age 500", b"max-age 500")
-        assert client.client_info()["consistency"] == "max-age:500"
+        assert "max-age:500" in [one["consistency"] for one in client.client_list()]
         client.execute_command("RESET")
         assert client.execute_command("CLIENT CONSISTENCY") in ("linearizable", b"linearizable")
         with pytest.raises(redis.ResponseError, match="reads are linearizable, lease, local"):

@@ -79,7 +79,7 @@ def test_each_entry_is_for_one_consumer_wherever_they_wait(three: Cluster) -> No
 @pytest.mark.process
 def test_who_waits_for_a_group_is_told_when_it_goes(three: Cluster) -> None:
     first, second, _ = three.nodes
-    for way in ("XGROUP DESTROY gone group", "DEL gone"):
+    for way, code in (("XGROUP DESTROY gone group", "NOGROUP"), ("DEL gone", "UNBLOCKED")):
         with first.client() as client:
             client.xgroup_create("gone", "group", "$", mkstream=True)
             words = ("GROUP", "group", "ann", "BLOCK", 0, "STREAMS", "gone", ">")
@@ -89,7 +89,7 @@ def test_who_waits_for_a_group_is_told_when_it_goes(three: Cluster) -> None:
             for reader in readers:
                 said = reader.result()
                 assert isinstance(said, redis.ResponseError)
-                assert str(said).startswith("NOGROUP")
+                assert str(said).startswith(code)
 
 
 @pytest.mark.process

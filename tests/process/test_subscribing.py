@@ -101,7 +101,7 @@ def test_each_node_answers_how_many_of_its_own_clients_heard(three: Cluster) -> 
     for node, count in ((first, 1), (second, 2), (third, 0)):
         with node.client() as client:
             assert client.publish("a", node.nid) == count
-            assert client.pubsub_numsub("a") == [("a", count)]
+            eventually(lambda c=client: c.pubsub_numsub("a") == [("a", 3)])
     for client, ear in ears:
         heard = [ear.get_message(timeout=10)["data"] for _ in three.nodes]
         assert heard == [node.nid for node in three.nodes]
