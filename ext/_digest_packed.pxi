@@ -26,12 +26,14 @@ def pack_as(kind, int code, /):
         _kinds[code] = kind
 
 
+@cython.binding(True)  # otherwise Python 3.13 reports a different signature
 def know_long(kind, /):
     """Register the type for long lists, whose middle is packed."""
     global _long_kind
     _long_kind = kind
 
 
+@cython.binding(True)  # otherwise Python 3.13 reports a different signature
 def packed_list(list items not None, /):
     """Pack a block of a long list. Returns the list itself if it would not round-trip."""
     cdef Py_ssize_t cost = PACKED_COST_MAX

@@ -1,6 +1,7 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False, binding=False
 """The byte-by-byte work of the RDB format: checksums, LZF decompression and element encoding."""
 
+cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport uint64_t
 
