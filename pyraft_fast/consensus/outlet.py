@@ -70,7 +70,8 @@ class Outlet:
         if transport.get_write_buffer_size() > PEER_QUEUE_BYTES_MAX:
             self._check_stuck()
             return False
-        transport.writelines(parts)
+        # Some versions of asyncio never finish sending a last part that is empty.
+        transport.writelines(parts if parts[-1] else [part for part in parts if part])
         if transport.get_write_buffer_size():
             self._given += sum(map(len, parts))
         return True
