@@ -1,6 +1,6 @@
 """What a refused or delayed command must leave intact, and what ends a connection or its wait."""
 
-from pyraft_fast.serving.clients import door
+from pyraft_fast.serving.clients import door, subscribing
 from tests.serving.fake import eventually, running, service
 from tests.serving.test_removal import REFUSED, leave
 
@@ -51,6 +51,14 @@ def test_clients_stop_waiting_when_their_node_is_removed(tmp_path):
         leave(node)
         assert not service(node).waits.waiters
         assert client.reply() == REFUSED
+
+
+def test_a_long_unsubscribe_keeps_its_place_among_the_answers(tmp_path, monkeypatch):
+    monkeypatch.setattr(subscribing, "UNSUBSCRIBES_PER_TURN", 2)
+    with running(tmp_path) as node, node.client() as client:
+        client.send("SUBSCRIBE 4 3 2 1 0", "UNSUBSCRIBE", "PING")
+        confirmations = [["unsubscribe", str(left), left] for left in reversed(range(5))]
+        assert [client.reply() for _ in range(11)][5:] == [*confirmations, "PONG"]
 
 
 def test_outdated_users_are_not_left_on_a_full_disk(tmp_path, monkeypatch):

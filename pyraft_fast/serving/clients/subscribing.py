@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from pyraft_fast.serving.replica.row import Row
 
 COMMANDS: Final = Commands("pubsub")
+UNSUBSCRIBES_PER_TURN: Final = 2000
 SUBSCRIBING: Final = frozenset(f"{kind}subscribe" for kind in KINDS)
 ALLOWED: Final = SUBSCRIBING | {f"{kind}unsubscribe" for kind in KINDS} | {"quit", "reset"}
 
@@ -166,9 +167,18 @@ def unsubscribe(connection: Connection, words: Words) -> Any:
     verb = words[0].lower()
     kind = verb.removesuffix("unsubscribe")
     subscriber = find(connection) or Subscriber(connection)
-    names, left = words[1:] or list(subscriber.names[kind]), subscriber.count(kind)
-    gone = _leave(subscriber, kind, names)
-    out, reply, proto = bytearray(), Push([verb, None, left]), connection.proto
+    names = words[1:] or list(subscriber.names[kind])
+    if not names:
+        return Push([verb, None, subscriber.count(kind)])
+    _unsubscribe_from(0, subscriber, kind, names)
+    return NO_REPLY
+
+
+def _unsubscribe_from(start: int, subscriber: Subscriber, kind: str, every: list[str]) -> None:
+    """End and confirm a slice of subscriptions. Other clients are served before the next one."""
+    connection, stop = subscriber.connection, start + UNSUBSCRIBES_PER_TURN
+    names, reply = every[start:stop], Push([f"{kind}unsubscribe", None, subscriber.count(kind)])
+    gone, out, proto = _leave(subscriber, kind, names), bytearray(), connection.proto
     for name in names:
         if name in gone:
             del gone[name]
@@ -176,7 +186,13 @@ def unsubscribe(connection: Connection, words: Words) -> Any:
         reply[1] = name
         encode_into(out, reply, proto)
     limit(connection)
-    return {"bypass": out} if names else reply
+    connection.emit({"bypass": out})
+    if stop < len(every):
+        if not start:
+            connection.block()
+        connection.front.loop.call_soon(_unsubscribe_from, stop, subscriber, kind, every)
+    elif start:
+        connection.unblock(NO_REPLY, None)
 
 
 def _leave(subscriber: Subscriber, kind: str, names: list[str]) -> dict[str, None]:
