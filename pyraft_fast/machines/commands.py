@@ -288,10 +288,13 @@ def _check_writes(kind: type[Machine]) -> None:
     """Raise ConfigError with all that writes of a machine do and that differs between nodes."""
     writes = {one.name: one.function for one in shape_of(kind).methods.values() if one.is_write}
     writes[f"{kind.machine_name}.migrate"] = kind.migrate
-    for step in shape_of(kind).steps.values():
-        writes[f"{kind.machine_name}.{step.function.__name__}"] = step.function
+    converters = [
+        (f"{kind.machine_name}.{step.function.__name__}", step.function)
+        for one in classes_of(kind).values()
+        for step in shape_of(one).steps.values()
+    ]
     found = []
-    for name, function in writes.items():
+    for name, function in (*writes.items(), *converters):
         try:
             check_pure(function, name, kind)
         except ConfigError as error:

@@ -153,7 +153,10 @@ class Form:
         kind = type(value)
         if kind is str or kind is int or value is None:
             return value
-        plain = _plain(self.codec.lower(value, Use.ANSWER) if self._lowers_answers else value)
+        if not (is_exact or self.needs_codec):
+            plain = self._builtins(value, False)  # an error undoes the write, so it must match too
+        else:
+            plain = _plain(self.codec.lower(value, Use.ANSWER) if self._lowers_answers else value)
         return _numbers(plain, is_exact) if self._has_bools else plain
 
     def take(self, answer: Any) -> Any:

@@ -10,6 +10,7 @@ import threading
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from pyraft_fast._entry import Packed, unpacked
 from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.state import Part, StoredDict
 
@@ -34,11 +35,15 @@ class FrozenItems:
         is_plain = not isinstance(part, StoredDict) or part.has_texts
         return (name if is_plain else key_of(part, name) for name in self._names)
 
+    def _values(self) -> Iterator[Any]:
+        # The store packs strings that have wide characters.
+        return (unpacked(one)[1] if type(one) is Packed else one for one in self._stored)
+
     def by_key(self) -> Mapping[Any, Any]:
         """The values in their stored form."""
         with _DECODING:
             if self._by_key is None:
-                self._by_key = dict(zip(self._keys(), self._stored, strict=True))
+                self._by_key = dict(zip(self._keys(), self._values(), strict=True))
             return self._by_key
 
     def decode(self, form: Form) -> dict[Any, Any]:
@@ -46,7 +51,7 @@ class FrozenItems:
         with _DECODING:
             values = self._shared_values
             if values is None:
-                values = [form.fetch(stored) for stored in self._stored]
+                values = [form.fetch(stored) for stored in self._values()]
             if form.is_fixed:
                 self._shared_values = values
             return dict(zip(self._keys(), values, strict=True))

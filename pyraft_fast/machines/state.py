@@ -15,6 +15,7 @@ from __future__ import annotations
 import gc
 from collections.abc import Iterable, Iterator, KeysView, Mapping
 from decimal import Decimal
+from enum import Enum
 from functools import partial
 from itertools import chain, filterfalse
 from typing import TYPE_CHECKING, Any, Final
@@ -369,6 +370,20 @@ class StoredFields(Part):
         return value
 
 
+def _is_update(old: Any, new: Any) -> bool:
+    """Whether `new` looks like the result of `old += ...`, which keeps an item's expiry.
+
+    Going from 1 to 2 does. Going from "held" to "paid" replaces the item, which must then stay.
+    """
+    if old is None or isinstance(new, (bool, Enum)):
+        return False
+    if isinstance(new, (list, set, dict, bytearray)):
+        return new is old
+    if isinstance(new, (str, bytes, tuple)):
+        return type(new) is type(old) and len(new) > len(old) and new[: len(old)] == old
+    return hasattr(new, "__add__") or hasattr(new, "__iadd__")
+
+
 class StoredDict(Part):
     """What a machine declares as a dict, and `Table` describes."""
 
@@ -443,10 +458,9 @@ class StoredDict(Part):
         name = self.name_of(key)
         if self.updated and name in self.updated and self.work.is_exact:
             deadline = self.deadline_of(name)
-            # `hits[ip] += 1` updates an item, but a new record replaces it.
-            is_update = self.held.get(name, GONE) is value or hasattr(value, "__add__")
+            is_update = deadline is not None and _is_update(self.fetch(name), value)
             self.assign(name, value)
-            if is_update and deadline is not None:
+            if is_update:
                 self.deadlines[name] = deadline
         elif self.deadlines or self.removed:
             self.assign(name, value)
@@ -475,14 +489,18 @@ class StoredDict(Part):
         if self.work.looks is not None:
             self.work.looks.append(self.key)
 
+    def check_size(self) -> None:
+        """Raise TooManyItems if a migration may not go through all items in one log entry."""
+        if self.work.walk_max and len(self.data) > self.work.walk_max:
+            raise TooManyItems
+
     def in_order(self, backwards: bool = False) -> Iterator[str]:
         """The names of all items as of this moment, oldest first.
 
         Nothing is copied, since the stored items stay as they are until the command is done.
         """
         self.walk()
-        if self.work.walk_max and len(self.data) > self.work.walk_max:
-            raise TooManyItems
+        self.check_size()
         gone = self.removed | {name for name, stored in self.changes.items() if stored is None}
         new = [
             name

@@ -70,6 +70,7 @@ class View:
 
     def _complete(self) -> None:
         """Build what is missing. A read gets TryAgain if that would stall the node."""
+        self.table.check_size()
         self.start()
         table, left = self.table, len(self.table.data) * (END - self._cursor) // END
         if left > READ_ITEMS_MAX and not table.work.is_write and table.store.chores.wake:

@@ -51,7 +51,7 @@ def _migration(lineage: Lineage) -> Iterator[str]:
         yield f"  converts {step.source}" + (f" to {name}" if name != step.source else "")
     for name in new.shape.kind.machine_drops:
         yield f"  deletes {name}"
-    if new.has_migrate:
+    if new.runs_migrate(lineage.version):
         fits = Migration(lineage, new).rehearse()
         yield "  runs `migrate`" + ("" if fits else ", and is read-only meanwhile")
     for name in sorted(old.methods.keys() - new.methods.keys()) if old else ():

@@ -40,7 +40,8 @@ def step(run: Bench, *words: Any) -> None:
 
 
 def switch(run: Bench) -> None:
-    step(run, "switch", Entry(2, run.lineage.newest.schema).encode(), {}, 10, False)
+    before = run.lineage.entry.encode()
+    step(run, "switch", Entry(2, run.lineage.newest.schema).encode(), {}, before, 10, False)
 
 
 @pytest.mark.parametrize(

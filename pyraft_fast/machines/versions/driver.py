@@ -143,9 +143,10 @@ class Driver:
             conversion = table.conversion
             if not conversion.prepare():
                 cursor = min(END, conversion.cursor + 1 + END * count // max(1, len(table.data)))
+                # Try it first. A step that fails in the log would succeed on a node that replays it
+                # with a repaired converter.
+                conversion.values(cursor)
                 yield from self._submit(release.step_name, "convert", name, cursor)
-                if conversion.cursor < cursor:
-                    conversion.values(cursor)  # raises what stopped the step
                 fitting = int(count * STEP_SECONDS / max(self._step_seconds, 1e-6))
                 count = max(1, min(fitting, 2 * count, ITEMS_MAX))
             yield POLL_SECONDS  # clients and followers get at least half of the time
@@ -166,7 +167,9 @@ class Driver:
         needs = {other: at for other, at in self._needs.items() if other != lineage.name and at > 1}
         entry = Entry(release.version, release.schema, needs=needs, backup=f"{path} on node {nid}")
         if fits:
-            yield from self._switch(release.step_name, "switch", entry, 2 * ITEMS_MAX, is_small)
+            yield from self._switch(
+                release.step_name, "switch", entry, migration.before, 2 * ITEMS_MAX, is_small
+            )
         else:
             yield from self._rebuild(migration)
             yield from self._switch(MIGRATE, "replace", entry)

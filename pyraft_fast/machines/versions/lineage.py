@@ -45,7 +45,19 @@ class Release:
             name: vars(machine)[name] for name in self.shape.tables
         }
         self.has_migrate = self.shape.kind.migrate is not Machine.migrate
+        # The version that `migrate` was written for; 0 if it comes from a general base class.
+        owner = next(vars(one) for one in self.shape.kind.__mro__ if "migrate" in vars(one))
+        stated = owner.get("machine_version", 0)
+        is_own = owner.get("machine_name") == machine.machine_name and stated > 1
+        self._migrate_version: int = stated if is_own else 0
         self.level = MACHINES_LEVEL if self.shape.needs_exact else 1
+
+    def runs_migrate(self, source: int) -> bool:
+        """Whether `migrate` is due for a state of version `source`.
+
+        Version 3 may inherit the `migrate` of version 2, which must not run a second time.
+        """
+        return self.has_migrate and not 0 < self._migrate_version <= source
 
     @cached_property
     def schema(self) -> Schema:
@@ -60,7 +72,8 @@ class Release:
         """
         kind = self.shape.kind
         sources = {name: step.source for name, step in self.shape.steps.items()}
-        outline = catalog.checksum([self.schema, sources, kind.machine_drops, self.has_migrate])
+        migrates = self.runs_migrate(self.version - 1)
+        outline = catalog.checksum([self.schema, sources, kind.machine_drops, migrates])
         return f"{MIGRATE} {kind.machine_name} {self.version} {outline:08x}"
 
     @cached_property
@@ -166,9 +179,9 @@ class Lineage:
         release = self.releases.get(self.version)
         return self.entry.schema or (release.schema if release else {})
 
-    def holds(self, field: str) -> bool:
+    def holds(self, field: str, schema: Schema) -> bool:
         """Whether anything is stored for a field of the schema."""
-        if TABLE in self.schema[field]:
+        if TABLE in schema[field]:
             return bool(self.work.databases.enter(f"{self.name}.{field}").data)
         return field in self._fields
 
@@ -184,7 +197,7 @@ class Lineage:
         # Nodes trust a stated version, so they would run a grown class next to the old one.
         may_grow = not release.shape.kind.machine_version
         for name, stored in entry.schema.items():
-            if self.holds(name) or (name in release.schema and not may_grow):
+            if self.holds(name, entry.schema) or (name in release.schema and not may_grow):
                 found += losses(name, stored, release.schema.get(name), may_grow)
         if found:
             self.conflict = (
@@ -230,13 +243,21 @@ class Lineage:
                 raise self.mismatch(method.name, release.version, version)
             if method.is_write:
                 self.check_writable(method.name)
-        elif release.level > 1:
+        elif release.level > 1 and not (method.is_write and self._can_replay(release)):
             raise TryAgain(f"'{method.name}' was not executed: not all nodes are upgraded yet")
         if "@" in called:
             wanted = int(called.partition("@")[2])
             if not method.since <= wanted <= release.version:
                 raise self.mismatch(method.name, wanted, release.version)
         return self.stamp(release)
+
+    def _can_replay(self, release: Release) -> bool:
+        """Whether a class that needs level 3 can run a write that was logged below it.
+
+        A class may gain an index and keep its version. Its earlier writes must still take effect.
+        """
+        converts = release.shape.steps or release.shape.kind.machine_drops
+        return not converts or self.version in (0, release.version)
 
     def check_writable(self, name: str) -> None:
         """Raise TryAgain while the leader migrates a copy of the state."""

@@ -8,11 +8,11 @@ from typing import Any, Final
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import KIB, MIB
 from pyraft_fast.machines.shape import VERSION
-from pyraft_fast.machines.state import TooManyItems
-from pyraft_fast.machines.versions.catalog import stores_of
+from pyraft_fast.machines.state import Part, TooManyItems
+from pyraft_fast.machines.versions.catalog import Entry, stores_of
 from pyraft_fast.machines.versions.conversion import Conversion, converted
 from pyraft_fast.machines.versions.lineage import Lineage, Release
-from pyraft_fast.machines.versions.schema import TABLE, Type, describe, losses
+from pyraft_fast.machines.versions.schema import TABLE, Schema, losses, stored_type
 from pyraft_fast.worker.data.databases import Databases
 from pyraft_fast.worker.upgrading import MIGRATE
 
@@ -33,15 +33,23 @@ def _size(stored: Any) -> int:
     return len(stored) if isinstance(stored, str | bytes) else 8
 
 
-class Migration:
-    """The step from the stored version to `release`. Failures raise CommandError."""
+def _is_replaced(part: Part, name: str) -> bool:
+    """Whether an item was set or removed. Merely fetching it as a new type also changes it."""
+    return name in part.set_names or (name in part.changes and name not in part.held)
 
-    def __init__(self, lineage: Lineage, release: Release) -> None:
+
+class Migration:
+    """The step from the stored version to `release`. Failures raise CommandError.
+
+    `schema` is the stored version's. The log supplies it, since not every node has the old class.
+    """
+
+    def __init__(self, lineage: Lineage, release: Release, schema: Schema | None = None) -> None:
         self._lineage = lineage
         self._work = lineage.work
         self._steps = release.shape.steps
         self._drops = release.shape.kind.machine_drops
-        self._schema = lineage.schema
+        self._schema = lineage.schema if schema is None else schema
         self.release = release
         self.source = lineage.version
         self.converting = sorted(self._steps.keys() & release.tables.keys())
@@ -49,6 +57,14 @@ class Migration:
 
     def _title(self, field: str) -> str:
         return f"{self._lineage.name}.{field}"
+
+    def _holds(self, field: str) -> bool:
+        return field in self._schema and self._lineage.holds(field, self._schema)
+
+    @property
+    def before(self) -> bytes:
+        """The stored version and its schema, for the log entry that switches."""
+        return Entry(self.source, self._schema).encode()
 
     @property
     def is_small(self) -> bool:
@@ -83,9 +99,7 @@ class Migration:
         for name, step in self._steps.items() if self._schema else ():
             if step.source not in self._schema:
                 raise CommandError(f"version {self.source} has no field {step.source!r} to convert")
-            if step.source != name and name in self._schema and self._lineage.holds(name):
-                raise CommandError(f"converting {step.source} would overwrite the data in {name}")
-            taken: Type = describe(step.old.codec)
+            taken = stored_type(step.old)
             if name in self.converting:
                 taken = {TABLE: {**self.release.schema[name][TABLE], "[]": taken}}
             for loss in losses(step.source, self._schema[step.source], taken):
@@ -97,6 +111,9 @@ class Migration:
         The items of tables are left to their conversions. Raises TooManyItems beyond `items_max`,
         unless that is 0. With `is_alone`, other machines must stay unchanged.
         """
+        for name, step in self._steps.items():
+            if step.source != name and self._holds(name):
+                raise CommandError(f"converting {step.source} would overwrite the data in {name}")
         work, is_done = self._work, False
         self._rename()
         for name in self.converting:
@@ -111,8 +128,7 @@ class Migration:
             own = self.release.machine._fields.key
             if is_alone and any(part.changes and part.key != own for part in work.parts):
                 raise CommandError("`migrate` cannot walk a large table and change other machines")
-            if is_alone or not commits:
-                self._check_losses()
+            self._check_losses()  # every time: a table may have been empty at the rehearsal
             if commits:
                 work.commit()
                 is_done = True
@@ -141,7 +157,8 @@ class Migration:
                 form = fields.forms[name]
                 fields.changes[name] = converted(step, form, stored, fields.title, step.source)
         try:
-            machine.migrate(self.source)
+            if self.release.runs_migrate(self.source):
+                machine.migrate(self.source)
         except MemoryError:
             raise
         except Exception as error:
@@ -155,17 +172,16 @@ class Migration:
         handled = {*self._drops, *self._steps, *(step.source for step in self._steps.values())}
         fields = self.release.machine._fields
         for name, stored in self._schema.items():
-            if name in handled or not self._lineage.holds(name):
+            if name in handled or not self._holds(name):
                 continue
             for loss in losses(name, stored, self.release.schema.get(name)):
                 if TABLE in stored:
                     table = self.release.tables.get(name)
                     is_replaced = table is not None and all(
-                        key in table.set_names or (key in table.changes and key not in table.held)
-                        for key in table.store.live_keys()
+                        _is_replaced(table, key) for key in table.store.live_keys()
                     )
                 else:
-                    is_replaced = name in fields.changes
+                    is_replaced = _is_replaced(fields, name)
                 if not is_replaced:
                     raise CommandError(
                         f"{loss}; carry it over with @converts, or delete it with drops=[{name!r}]"

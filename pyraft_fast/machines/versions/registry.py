@@ -137,9 +137,12 @@ class Registry(MachineVersions):
             elif entry.spare:
                 yield step_words(lineage, MIGRATE, "discard")
             elif release is not None:
-                Migration(lineage, release).rehearse(0)
+                migration = Migration(lineage, release)
+                migration.rehearse(0)
                 data = catalog.Entry(release.version, release.schema).encode()
-                yield step_words(lineage, release.step_name, "switch", data, {}, 0, True)
+                yield step_words(
+                    lineage, release.step_name, "switch", data, {}, migration.before, 0, True
+                )
                 if lineage.entry.version != release.version:
                     raise CommandError(f"{lineage.name}: the migration did not take effect")
             elif (entry.version, entry.schema) != (lineage.newest.version, lineage.newest.schema):

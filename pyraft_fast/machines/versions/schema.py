@@ -13,6 +13,7 @@ from typing import Any, Final
 from msgspec import inspect as kinds
 
 from pyraft_fast.machines.codecs import Choice, Codec, Items, Map, Record, Row, Scalar
+from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.shape import VERSION, Shape
 
 Type = dict[str, Any]
@@ -23,10 +24,20 @@ OPTIONAL: Final = "?"  # ends the name of a field that has a default
 
 def schema_of(shape: Shape) -> Schema:
     """The schema that a class stores."""
-    schema = {name: describe(form.codec) for name, form in shape.fields.items() if name != VERSION}
+    schema = {name: stored_type(form) for name, form in shape.fields.items() if name != VERSION}
     for name, (keys, values) in shape.tables.items():
-        schema[name] = {TABLE: {".keys()": describe(keys.codec), "[]": describe(values.codec)}}
+        schema[name] = {TABLE: {".keys()": describe(keys.codec), "[]": stored_type(values)}}
     return schema
+
+
+def stored_type(form: Form) -> Type:
+    """The type of a whole value.
+
+    An `int` is stored as it is, but as msgpack if a NewType, alias or type variable stands for it.
+    """
+    found = describe(form.codec)
+    is_wrapped = _is_bare(found) and not form.is_simple
+    return {f"NewType of {name}": {} for name in found} if is_wrapped else found
 
 
 def describe(codec: Codec, outer: tuple[Codec, ...] = ()) -> Type:

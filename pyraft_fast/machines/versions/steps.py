@@ -67,16 +67,18 @@ class Steps:
 
     def note(self, data: bytes) -> Entry:
         """Record a schema, a problem, or that the machine is frozen."""
-        entry = decode(data)
+        entry = decode(data).but(converting=self._entry.converting)  # cursors follow the items
         is_current = stored_version(self._databases, self._machine) in (0, entry.version)
         return entry if is_current else self._entry
 
     # Converting in place. These two need the class of the new version.
 
-    def switch(self, data: bytes, commands: dict[str, Any], items_max: int, is_all: bool) -> Entry:
+    def switch(
+        self, data: bytes, commands: dict[str, Any], before: bytes, items_max: int, is_all: bool
+    ) -> Entry:
         """Put the new version in charge. With `is_all`, convert its tables right away."""
         entry, lineage = decode(data), self._lineages[self._machine]
-        migration = Migration(lineage, lineage.releases[entry.version])
+        migration = Migration(lineage, lineage.releases[entry.version], decode(before).schema)
         if migration.source >= entry.version:
             return self._entry
         try:
@@ -122,6 +124,8 @@ class Steps:
 
     def replace(self, data: bytes, commands: dict[str, Any]) -> Entry:
         """Put the loaded contents and the new version in charge."""
+        if not self._entry.is_frozen:  # another leader has called the migration off
+            return self._entry
         for title in self._entry.spare:
             swap(self._databases, title, title + SPARE)
         self._commands = commands
