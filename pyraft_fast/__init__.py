@@ -59,10 +59,10 @@ _HOMES = {
     "read": "machines.machine",
     "write": "machines.machine",
 }
-_NAMES = {"Node": "RaftNode"}  # in their modules, where that is another
+_NAMES = {"Node": "RaftNode"}  # aliases
 _MODULES = ("raft", "resp")
 
-if not TYPE_CHECKING:  # a type checker knows the names, and sees which are misspelled
+if not TYPE_CHECKING:  # hidden from type checkers, so that they catch misspelled names
 
     def __getattr__(name: str) -> Any:
         """Load a public name from its module."""
@@ -75,5 +75,5 @@ if not TYPE_CHECKING:  # a type checker knows the names, and sees which are miss
 
 
 def __dir__() -> list[str]:
-    """What `help()` and an interpreter's completion look for."""
+    """List the lazy names too, for `help()` and completion."""
     return sorted({*globals(), *__all__})

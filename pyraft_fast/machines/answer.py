@@ -15,7 +15,7 @@ from pyraft_fast.machines.forms import Form, explained
 logger = logging.getLogger(__name__)
 
 R_co = TypeVar("R_co", covariant=True)
-ANSWER_SECONDS: Final = 10.0  # a node answers well before, but for commands that wait
+ANSWER_SECONDS: Final = 10.0  # a node answers much sooner, unless the command blocks
 
 
 class Answer(Generic[R_co]):
@@ -36,11 +36,11 @@ class Answer(Generic[R_co]):
             self.future.add_done_callback(_report)
 
     def done(self) -> bool:
-        """Whether it is there."""
+        """Whether the answer has arrived."""
         return self.future.done()
 
     def get(self, timeout: float | None = ANSWER_SECONDS) -> R_co:
-        """Wait for it, at most so many seconds (None: for ever). Raises NoAnswer after that."""
+        """Return the answer. Raises NoAnswer after `timeout` seconds; None waits forever."""
         self._is_awaited = True
         try:
             answer = self.future.get(timeout)
@@ -52,9 +52,9 @@ class Answer(Generic[R_co]):
         return self._take(answer)
 
     def cancel(self) -> None:
-        """Wait no more: a command that has nothing for its caller yet gives up its place.
+        """Stop waiting. A blocked command gives up its place, but one that is running goes on.
 
-        One that runs already goes on. Cancelling a coroutine that awaits the answer does the same.
+        Cancelling a coroutine that awaits the answer does the same.
         """
         self._is_awaited = True
         self.future.abandon()

@@ -1,7 +1,7 @@
 """How a program calls the commands of its machines: `await node[Orders].add("a", "pen", 3)`.
 
-Such a call tells its parameters and their types as any function does. So what builds on these takes
-it as it is: `app.put("/orders/{id}")(node[Orders].add)` is a route of FastAPI.
+Each command has an ordinary signature, so frameworks can inspect it. For example,
+`app.put("/orders/{id}")(node[Orders].add)` makes it a FastAPI route.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ def _call(method: Method, ask: Ask) -> Callable[..., Answer[Any]]:
 
 
 def _awaited(call: Callable[..., Answer[Any]]) -> Callable[..., Answer[Any]]:
-    """Say of a function that its answer is to be awaited, as that of a coroutine function."""
+    """Mark a function as a coroutine function, so that frameworks await its result."""
     if sys.version_info >= (3, 12):
         inspect.markcoroutinefunction(call)
     else:
@@ -62,10 +62,10 @@ def _awaited(call: Callable[..., Answer[Any]]) -> Callable[..., Answer[Any]]:
 
 
 class Waiting:
-    """The same for threads that wait: `node.sync[Orders].add(...)` returns the answer itself."""
+    """Blocking calls for threads: `node.sync[Orders].add(...)` returns the result itself."""
 
     def __init__(self, find: Callable[[type[Any]], object], ask: Ask) -> None:
-        self._find = find  # raises where there is no such machine
+        self._find = find  # raises if there is no such machine
         self._ask = ask
 
     def __getitem__(self, kind: type[M]) -> M:

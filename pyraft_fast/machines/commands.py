@@ -1,8 +1,4 @@
-"""The machines of one node: their commands as entries of its handler table.
-
-A command is run like this: words become values, the method runs on the state, the answer becomes
-plain, and only then is stored what has changed. Whatever raises before that leaves nothing behind.
-"""
+"""Registers a node's machines, and adds their commands to its handler table."""
 
 from __future__ import annotations
 
@@ -32,11 +28,11 @@ from pyraft_fast.worker.waiting import Wait
 from pyraft_fast.worker.words import Handler, Words, arity_error
 
 M = TypeVar("M", bound=Machine)
-LOOKS_MAX: Final = 16  # items that a caller waits for; of one with more, any change of its machines
+LOOKS_MAX: Final = 16  # items watched per blocked caller; beyond that, any change wakes it
 
 
 class Place(Protocol):
-    """What machines need of the node they are in."""
+    """What machines need from their node."""
 
     @property
     def store(self) -> Store:
@@ -44,7 +40,7 @@ class Place(Protocol):
 
     @property
     def random(self) -> random.Random:
-        """Dice of the command that runs."""
+        """The random generator of the running command."""
 
     @property
     def worker(self) -> Any:
@@ -52,12 +48,12 @@ class Place(Protocol):
 
 
 def changed_key(kind: type[Machine]) -> tuple[str, str]:
-    """What callers wait for until a machine changes; no client's key looks like that."""
+    """The key that is signaled when a machine changes. It cannot collide with a client's key."""
     return "machine", kind.machine_name
 
 
 class Machines:
-    """Those of one node. They are added before it starts, the same on every node."""
+    """A node's machines. Every node adds the same ones before it starts."""
 
     def __init__(self, node: Place, is_checked: bool = False) -> None:
         self._node = node
@@ -66,7 +62,7 @@ class Machines:
         node.store.changes.on_replaced = self.feed.replaced
         self.versions = Registry(self._work)
         self._known: dict[type[Machine], Machine] = {}
-        self.checks = is_checked  # look at every read, not at one of 16
+        self.checks = is_checked  # check every read for changes, not one in 16
         self._is_guarded = is_checked  # watch what writes do
 
     def __contains__(self, kind: type[Machine]) -> bool:
@@ -76,7 +72,7 @@ class Machines:
         return iter(self._known)
 
     def add(self, *kinds: type[Machine]) -> None:
-        """Let the node have these machines. Raises ConfigError for what cannot be one."""
+        """Add machines to the node. Raises ConfigError for an invalid class."""
         for kind in kinds:
             if not (isinstance(kind, type) and issubclass(kind, Machine)) or kind is Machine:
                 raise ConfigError(f"{kind!r} is no class that extends Machine")
@@ -93,7 +89,7 @@ class Machines:
 
     def _add(self, kind: type[Machine]) -> None:
         shapes = [shape_of(one) for one in classes_of(kind).values()]
-        _check_writes(kind)  # type: ignore[arg-type]  # mypy takes a class for no key
+        _check_writes(kind)  # type: ignore[arg-type]  # mypy thinks the class is unhashable
         lineage = Lineage(self._work, [self._make(shape) for shape in shapes])
         self._known[kind] = lineage.newest.machine
         self.versions.add(lineage)
@@ -107,7 +103,7 @@ class Machines:
                     self._node.store.databases.first_keys[spelling] = tables[0].data
 
     def _make(self, shape: Shape) -> Machine:
-        """A machine of this node."""
+        """Create a machine and connect it to this node's stores."""
         kind, work = shape.kind, self._work
         machine = kind()
         title, key = kind.machine_name, changed_key(kind)
@@ -128,7 +124,7 @@ class Machines:
         return machine
 
     def find(self, kind: type[M]) -> M:
-        """A machine of this node. Raises ConfigError where it has none of that class."""
+        """This node's instance of a class. Raises ConfigError if it has none."""
         machine = self._known.get(kind)
         if machine is None:
             raise ConfigError(
@@ -285,7 +281,7 @@ class _Fallback(Future):
 
 @lru_cache(maxsize=256)
 def _check_writes(kind: type[Machine]) -> None:
-    """Raise ConfigError with all that writes of a machine do and that differs between nodes."""
+    """Raise a ConfigError that lists everything nondeterministic in a machine's writes."""
     writes = {one.name: one.function for one in shape_of(kind).methods.values() if one.is_write}
     writes[f"{kind.machine_name}.migrate"] = kind.migrate
     converters = [
@@ -304,7 +300,7 @@ def _check_writes(kind: type[Machine]) -> None:
 
 
 def _guarded(function: Callable[..., Any], command: str) -> Callable[..., Any]:
-    """A write that is refused when it does what differs between nodes."""
+    """Wrap a write so that nondeterministic operations raise an error."""
 
     def run(*args: Any) -> Any:
         with guarding(command):
@@ -314,10 +310,10 @@ def _guarded(function: Callable[..., Any], command: str) -> Callable[..., Any]:
 
 
 def _waiting(lineage: Lineage, run: Run, is_write: bool, words: Words, nothing: NothingYet) -> Wait:
-    """Let the caller wait until something changes that the command has looked at.
+    """Block the caller until an item that the command looked at changes.
 
-    Of writes that wait in one line, or are the same, the first is next. Whether there is something
-    for it is seen on the data of this node, before anything is sent.
+    Identical writes, and writes in the same line, take turns. Each is tried on this node's data
+    before it goes into the log.
     """
     work = run.work
     if work.looks is None:
@@ -336,9 +332,9 @@ def _waiting(lineage: Lineage, run: Run, is_write: bool, words: Words, nothing: 
 
 
 def _finds(run: Run, is_write: bool, words: Words) -> bool:
-    """Whether a command would not have to wait now."""
+    """Whether a blocked command could finish now."""
     try:
         answer = run.look(words) if is_write else run.read(words, False)
-    except Exception:  # its caller shall hear of it
+    except Exception:  # wake the caller, so that it gets the error
         return True
     return not isinstance(answer, Wait)

@@ -28,8 +28,8 @@ from pyraft_fast.limits import MIB
 from pyraft_fast.machines.codecs import Items, Map, Record, Scalar, Use, codec_of
 from pyraft_fast.machines.table import Table
 
-ITEM_BYTES_MAX: Final = 1 * MIB  # of what is stored as msgpack: all of it is written each time
-INT_DIGITS: Final = 19  # with fewer an integer has less than 64 bits
+ITEM_BYTES_MAX: Final = 1 * MIB  # per msgpack value, since each change rewrites all of it
+INT_DIGITS: Final = 19  # any integer with fewer digits fits into 64 bits
 PLAIN: Final = (bytes,)  # besides None, numbers and texts, which are plain anyway
 _SIMPLE: Final = frozenset({str, int, float, bool, bytes})
 _PYTHON_NAMES: Final = {"null": "None", "NoneType": "None", "array": "list", "object": "dict"}
@@ -54,7 +54,7 @@ def _parts(kind: kinds.Type, seen: set[Any]) -> Iterator[kinds.Type]:
 
 
 def _as_dict(value: Any) -> Any:
-    """A dict of the state, which a command stores or returns as a whole."""
+    """Encode a table that a command stores or returns as a whole."""
     if isinstance(value, Table):
         return value.copy()
     raise TypeError(f"a {type(value).__name__} cannot be stored or sent")
@@ -117,7 +117,7 @@ class Form:
         if type(word) is self.kind and self.is_simple:
             return word
         if type(word) is str:
-            text = word  # of that type where this is compiled, which is quicker
+            text = word  # typed as str in the .pxd, for speed
             is_number = self.kind is int and text.isascii() and text.isdigit()
             if is_number and text[0] != "0" and len(text) < INT_DIGITS:
                 return int(text)  # as msgspec does, in a third of the time
@@ -142,7 +142,7 @@ class Form:
         return _plain(self.codec.lower(value, Use.ARGUMENT))
 
     def _builtins(self, value: Any, str_keys: bool) -> Any:
-        """Sets lie in another order in each process; where there are some, all is sorted."""
+        """Convert to plain data, sorted if the type has sets, whose order varies by process."""
         return msgspec.to_builtins(
             value, builtin_types=PLAIN, str_keys=str_keys, enc_hook=_as_dict,
             order="deterministic" if self._has_sets else None,
@@ -160,7 +160,7 @@ class Form:
         return _numbers(plain, is_exact) if self._has_bools else plain
 
     def take(self, answer: Any) -> Any:
-        """The value that was answered."""
+        """Convert an answer back to this type."""
         if type(answer) is self.kind and self.is_simple:
             return answer
         if self._lifts:
@@ -199,12 +199,12 @@ class Form:
             return msgspec.json.decode(name, type=bytes)
         return self.read(name, is_exact, True)
 
-    # In the data
+    # Stored values
 
     def keep(self, value: Any, before: Any = None, is_exact: bool = True) -> Any:
         """What is stored for a value. Raises ValidationError or TypeError for any other type.
 
-        `before` is what was stored until now, where the value may still be that.
+        If the result equals `before`, the previously stored form, validation is skipped.
         """
         if self.is_simple:
             if type(value) is not self.kind:

@@ -11,8 +11,8 @@
         def find(self, id: str) -> Order | None: ...
 
 A Redis client sends `ORDERS.ADD a pen 3`, the program awaits `node[Orders].add("a", "pen", 3)`.
-What a type checker sees follows from `Command`: on an instance a method is what it is, and on the
-class it is a call whose answer comes later. `node[Orders]` says that it is the class.
+For type checkers, a `Command` is a plain method on an instance and returns an `Answer` on the
+class. That is why `node[Orders]` is typed as the class.
 """
 
 from __future__ import annotations
@@ -108,8 +108,8 @@ def write(
 ) -> Any:
     """A command that changes its machine: it runs on every node, in one order, exactly once.
 
-    After an exception nothing is changed. With `waits` it may call `self.wait`. One that takes no
-    more memory than it frees says `grows=False`, and runs also where there is no more to give.
+    An exception undoes its changes. With `waits`, it may call `self.wait`. Pass `grows=False` if it
+    needs no more memory than it frees, so that it still runs at `maxmemory`.
 
     `since=1` promises that its arguments and answer have meant the same since version 1. Callers of
     any of those versions are then served throughout a rollout.
@@ -129,7 +129,7 @@ def read(
 
 
 def read(method: Any = None, /, *, waits: bool = False, since: int | None = None) -> Any:
-    """A command that only looks: it runs on the node that was asked, on current data."""
+    """A read-only command. It runs on the node that was asked, on current data."""
     command = partial(Command, is_write=False, waits=waits, since=since)
     return command if method is None else command(method)
 
@@ -156,7 +156,7 @@ class Machine:
     """Base of typed state machines.
 
     Annotated names are the state. `dict[K, V]` stores each item by itself, and every other type as
-    one value, with the default that stands behind it. Methods marked `@write` and `@read` are the
+    one value, which may have a default. Methods marked `@write` and `@read` are the
     commands, called NAME.METHOD by Redis clients. NAME is the class in lower case, or `name=`.
 
     A class may state its `version`, and name the `earlier` ones that it can stand in for while a
@@ -195,7 +195,7 @@ class Machine:
 
     def __setattr__(self, name: str, value: Any) -> None:
         known = self.__dict__.get(name)
-        if known is not None and isinstance(known, MutableMapping):  # it gets other items
+        if known is not None and isinstance(known, MutableMapping):  # replace its items
             items = dict(value)
             known.clear()
             known.update(items)
@@ -214,24 +214,23 @@ class Machine:
 
     @property
     def random(self) -> random.Random:
-        """Dice that fall alike on every node."""
+        """A random generator that gives the same numbers on every node."""
         return self._random()
 
     def other(self, machine: type[M]) -> M:
-        """Another machine of this node: what a command does there is part of this one."""
+        """Another machine of this node. Changes to it are part of the running command."""
         return self._others(machine)  # type: ignore[return-value]
 
     def wait(
         self, seconds: float | None = None, otherwise: Any = None, line: str | None = None
     ) -> NoReturn:
-        """There is nothing for the caller yet: run this command again when that may be different.
+        """Undo this command, and run it again when an item that it looked at changes.
 
-        That is when an item changes that it has looked at. After so many seconds (None: no limit)
-        the caller gets `otherwise`; at once within MULTI and scripts. What the command has changed
-        is forgotten.
+        After `seconds` (None means no limit) the caller gets `otherwise`. Inside MULTI and scripts
+        that happens at once.
 
-        Writes that name the same `line` wait for the same thing: the one that has waited longest on
-        its node looks again, and the next one only if that has found something.
+        Writes that name the same `line` take turns. The oldest on each node runs again first, and
+        the next one only if that succeeded.
         """
         raise NothingYet(seconds, otherwise, line)
 

@@ -1,8 +1,8 @@
 # cython: binding=False
-"""How a command of a machine runs, each time it is called.
+"""Runs a machine's command.
 
-Words become values, the method runs on the state, the answer becomes plain, and only then is stored
-what has changed. Whatever raises before that leaves nothing behind.
+It parses the arguments, calls the method, encodes the answer, and only then stores the changes. An
+exception at any earlier point leaves the state untouched.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from pyraft_fast.machines.state import Work
 from pyraft_fast.worker.data.agreement import MACHINES
 from pyraft_fast.worker.words import arity_error
 
-LOOK_EVERY: Final = 16  # reads, of which one is looked at for what it changed in place
+LOOK_EVERY: Final = 16  # one read in this many is checked for in-place changes
 
 
 class Run:
     """One command of one node's machine.
 
-    `kinds` are the types of words that are values already, and `readers` read all others. `more`
-    reads the words behind these. `wait` makes an answer of `NothingYet`.
+    An argument that already has its type in `kinds` is used as it is. `readers` parse the others,
+    and `more` parses variadic arguments. `wait` turns `NothingYet` into an answer.
 
     `admit(name)` raises if a call by that name may not touch the state. Its verdict holds until the
     machine's catalog entry changes. It returns whether it changed the state for this command.
@@ -72,7 +72,7 @@ class Run:
         return has_changed
 
     def value(self, words: Any, at: int) -> Any:
-        """The value in a word. Raises CommandError where there is none."""
+        """Parse the argument at position `at`. Raises CommandError."""
         word = words[at]
         if at > self.count:
             if self.more is None:
@@ -83,7 +83,7 @@ class Run:
         return self.readers[at - 1](word, self.work.is_exact, self.is_typed)
 
     def call(self, words: Any) -> Any:
-        """Run the method on the values in the words. The usual numbers of them need no list."""
+        """Call the method with parsed arguments. Up to three are passed without building a list."""
         total = len(words)
         if total == 2:
             return self.function(self.machine, self.value(words, 1))
@@ -96,7 +96,7 @@ class Run:
         return self.function(self.machine, *[self.value(words, at) for at in range(1, total)])
 
     def write(self, node: Any, words: Any) -> Any:
-        """Run it for the log."""
+        """Apply the command from the log."""
         work = self.work
         work.begin(self.name, True, self.may_wait)
         try:
@@ -126,7 +126,7 @@ class Run:
             work.end()
 
     def read(self, words: Any, is_checked: bool) -> Any:
-        """Run it on the data as they are; now and then it is looked at whether it changes any."""
+        """Run the command as a read. A sample of reads is checked for in-place changes."""
         work = self.work
         work.begin(self.name, True, self.may_wait)
         try:

@@ -1,4 +1,4 @@
-"""What a machine's class says: its state and its commands, found out once for each class."""
+"""Inspects a machine's class, once, to find its state and its commands."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ POSITIONAL: Final = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITI
 
 
 class Parameter(NamedTuple):
-    """One of a command."""
+    """A parameter of a command."""
 
     name: str
     form: Form
@@ -35,7 +35,7 @@ class Parameter(NamedTuple):
 
 
 class Method(NamedTuple):
-    """One command of a machine; `more` takes all words behind the parameters."""
+    """One command of a machine; `more` is its `*args` parameter."""
 
     name: str  # as clients call it, in lower case
     function: Callable[..., Any]  # of the class
@@ -55,12 +55,12 @@ class Method(NamedTuple):
 
     @property
     def least(self) -> int:
-        """The fewest words."""
+        """The minimum number of arguments."""
         return sum(one.is_needed for one in self.parameters)
 
     @property
     def most(self) -> int:
-        """The most words, as in a handler table, where 0 sets no limit."""
+        """The maximum number of arguments. As in the handler table, 0 means no limit."""
         return 0 if self.more is not None else len(self.parameters)
 
     @property
@@ -76,7 +76,7 @@ class Method(NamedTuple):
         """A call from Python as the words of a command. Raises TypeError as the method would."""
         if kwargs or not self.least <= len(args) <= (self.most or len(args)):
             bound = self.signature.bind(*args, **kwargs)
-            if bound.kwargs:  # what stands behind a parameter that was left out
+            if bound.kwargs:  # an earlier parameter was left out
                 bound.apply_defaults()
             args = bound.args
         forms = [one.form for one in self.parameters]
@@ -133,7 +133,7 @@ class Shape(NamedTuple):
         return parts + [(title, name) for name, one in self.fields.items() if one.kind is bytes]
 
     def code(self, method: Method) -> int:
-        """Stands for the code of a command, and for the classes that lie in the state."""
+        """A fingerprint of a command's code and of the types in the state."""
         found = fingerprint(method.function)
         forms = [form.inexact for form in self.forms]
         classes = dict.fromkeys(one for form in forms for one in form.classes)
@@ -144,7 +144,7 @@ class Shape(NamedTuple):
 
 
 def shape_of(kind: type[Machine]) -> Shape:
-    """The shape of a machine's class. Raises ConfigError where that cannot be one."""
+    """The shape of a machine's class. Raises ConfigError if the class is invalid."""
     known = kind.__dict__.get("_shape")
     if known is None:
         known = _look(kind)
@@ -232,7 +232,7 @@ def _steps(kind: type[Machine], fields: set[str]) -> dict[str, Step]:
 
 
 def _default(kind: type[Machine], name: str) -> Any:
-    """What stands behind a field in the class."""
+    """A field's default, or NONE."""
     value = inspect.getattr_static(kind, name, NONE)
     return value.default if isinstance(value, Field) else value
 

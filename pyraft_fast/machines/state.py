@@ -1,13 +1,12 @@
 # cython: binding=False
-"""The state of a machine as its commands see it: dicts and fields, behind which the data lie.
+"""A machine's state as its commands see it: dicts and fields that are backed by stores.
 
-Each item of a dict lies under a key of its own, so a change costs as much as the item, and digests
-see it. While a command runs, its `Work` holds the values that it has fetched or set. They are its
-own: it may change them in place. When it is done, what is another than before is stored, all of it
-or, after an exception, nothing.
+Each item of a dict has its own key, so a change costs only as much as the item, and digests cover
+it. A running command works on private copies, which it may change in place. When it returns, all
+changed values are stored. If it raises, none are.
 
-An example: `self.orders["a"].state = "shipped"` fetches the order, which is made from its bytes.
-When the command is done its bytes are others, and are stored.
+For example, `self.orders["a"].state = "shipped"` decodes the order. After the command the order is
+encoded again, and stored because its bytes differ.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ class TooManyItems(BaseException):
 
 
 class Work:
-    """What the command that runs has in hand. One for each node; nothing while none runs."""
+    """The uncommitted changes of the running command. Each node has one."""
 
     def __init__(self, store: Store) -> None:
         self.store = store  # database 0 of the node
@@ -56,13 +55,13 @@ class Work:
         self.is_exact = True  # false below level 3, where commands act as in release 147e794
         self.walk_max = 0  # items of a table that the command may walk; 0 sets no limit
         self.views: dict[str, list[View]] = {}  # by the title of their table
-        self.is_early = False  # the cluster may not know yet where the state of machines lies
-        self.parts: tuple[Part, ...] = ()  # of the state, that the command uses
+        self.is_early = False  # the agreement level may not allow machines yet
+        self.parts: tuple[Part, ...] = ()  # those that the command has used
         self.looks: list[Any] | None = None  # what it has looked at, if it may wait for a change
-        self.feed: Any = None  # of changes, as soon as somebody follows them
+        self.feed: Any = None  # the change feed, once it has a reader
 
     def begin(self, command: str, is_write: bool, may_wait: bool) -> None:
-        """A command begins."""
+        """Start a command."""
         self.command = command
         self.is_write = is_write
         self.looks = [] if may_wait else None
@@ -70,14 +69,14 @@ class Work:
         self.is_open = True
 
     def end(self) -> None:
-        """It is done: forget what it had in hand."""
+        """Finish the command, and drop its copies."""
         self.is_open = False
         for part in self.parts:
             part.forget()
         self.parts = ()
 
     def settle(self) -> bool:
-        """Find what is another than it was. Raises CommandError for what cannot be stored."""
+        """Encode the changes, and return whether there are any. Raises CommandError."""
         has_news = False
         for part in self.parts:
             if part.held:
@@ -87,7 +86,7 @@ class Work:
         return has_news
 
     def is_idle(self) -> bool:
-        """Whether all is as it was; raises as `settle`."""
+        """Whether the command changed nothing. Raises CommandError."""
         if not self.settle():
             return True
         for part in self.parts:
@@ -99,7 +98,7 @@ class Work:
         return True
 
     def commit(self) -> None:
-        """Store it; nothing can fail any more."""
+        """Store the changes that `settle` has validated."""
         databases = self.databases
         if self.is_early:
             databases.check(self.parts[0].title)
@@ -112,7 +111,7 @@ class Work:
                     part.put(part.store)
 
     def refuse(self, what: str) -> CommandError:
-        """The error for a change where none may be made."""
+        """The error for a read that changes the state."""
         return CommandError(
             f"{self.command} changes {what}, but it is a @read: make it a @write, or copy the value"
         )
@@ -139,26 +138,26 @@ class Part:
         self.scanned: list[Any] | None = None  # what `held` was made from, if that is all items
         self.views = work.views.setdefault(title, [])
         self.conversion: Any = None  # while some items still have an earlier version's type
-        self.key: Any = title  # what callers wait for who have looked at all items
+        self.key: Any = title  # wakes blocked callers that looked at all items
         self.alone = (self,)
 
     def form_of(self, name: str) -> Form:
-        """Of one item."""
+        """The type of an item."""
         raise NotImplementedError
 
     def before(self, name: str) -> Any:
-        """What was stored of an item before this command; None where there was none."""
+        """An item's stored form before this command, or None."""
         return self.found(name)
 
     def found(self, name: str) -> Any:
-        """What is stored of an item; None where nothing is."""
+        """An item's stored form, or None."""
         stored = self.store.find(name) if self.ends else lying(self.data, name)
         if self.conversion is not None and stored is not None:
             return self.conversion.current(name, stored)
         return stored
 
     def forget(self) -> None:
-        """The command is done."""
+        """Drop the finished command's copies and changes."""
         self.is_used = False
         self.scanned = None
         if self.held:
@@ -174,14 +173,14 @@ class Part:
             self.updated.clear()
 
     def enter(self) -> None:
-        """The command uses this part for the first time."""
+        """Register this part with the running command."""
         work = self.work
         if not work.is_open:
             raise RuntimeError(
                 f"{self.title} can be used by the commands of its machine alone, while they run"
             )
         if self.ends:
-            work.databases.enter(self.title)  # it is at the time of the command
+            work.databases.enter(self.title)  # sets the store's clock to the command's time
         work.parts += self.alone
         self.is_used = True
 
@@ -208,7 +207,7 @@ class Part:
         return value
 
     def assign(self, name: str, value: Any) -> None:
-        """Set an item. Raises CommandError for what cannot be stored."""
+        """Set an item. Raises CommandError if the value cannot be stored."""
         self.check_write(name)
         form = self.form_of(name)
         if self.removed and name in self.removed and self.changes.get(name, GONE) is None:
@@ -234,14 +233,14 @@ class Part:
             self.updated.discard(name)
 
     def check_write(self, name: str) -> None:
-        """An item is to be changed: raise CommandError in a command that only reads."""
+        """Raise CommandError if the running command is a read."""
         if not self.is_used:
             self.enter()
         if not self.work.is_write:
             raise self.work.refuse(f"{self.title}[{name!r}]")
 
     def kept(self, form: Form, name: str, value: Any, before: Any = None) -> Any:
-        """What is stored for a value, as `Form.keep`. Raises CommandError where that is nothing."""
+        """Like `Form.keep`, but raises a CommandError that names the item."""
         try:
             return form.keep(value, before, self.work.is_exact)
         except (msgspec.ValidationError, TypeError, ValueError, OverflowError) as error:
@@ -251,7 +250,7 @@ class Part:
             ) from None
 
     def settle(self) -> None:
-        """Find which values are others than they were. Raises CommandError as `kept`."""
+        """Add the held values that have changed to `changes`. Raises CommandError."""
         held = self.held
         if self.scanned is not None and not (self.changes or self.set_names):
             held = {name: held[name] for name in self.form_of("").suspects(held, self.scanned)}
@@ -269,7 +268,7 @@ class Part:
                     raise self.work.refuse(f"{self.title}[{name!r}] in place")
 
     def put(self, store: Store) -> None:
-        """Store the changes. What was set lives on; what was changed in place as long as before."""
+        """Store the changes. Replaced items lose their expiry; items changed in place keep it."""
         data, ends = self.data, self.ends
         for name, stored in self.changes.items():
             if stored is None:
@@ -297,7 +296,7 @@ class Part:
         self.touched(self.changes)
 
     def touched(self, names: Iterable[str]) -> None:
-        """These items changed: let those look again who wait for that."""
+        """Wake the callers that wait for these items."""
         notes = self.work.notes
         if not asked(notes):
             return
@@ -306,7 +305,7 @@ class Part:
             notes.touch((self.title, name))
 
     def expired(self, name: str) -> None:
-        """An item came to its end."""
+        """Report an expired item to views, the change feed and blocked callers."""
         for view in self.views:
             view.update((name,))
         if self.work.feed is not None:
@@ -315,17 +314,17 @@ class Part:
 
 
 def fields_of(machine: Any) -> StoredFields:
-    """Where the fields of a machine lie that hold one value."""
+    """The part that holds a machine's single-value fields."""
     fields: StoredFields = machine._fields
     return fields
 
 
 class Field:
-    """Stands in a machine's class for a field that holds one value."""
+    """The descriptor for a single-value field."""
 
     def __init__(self, name: str, default: Any) -> None:
         self.name = name
-        self.default = default  # as it stood in the class
+        self.default = default  # as declared in the class
 
     def __get__(self, machine: Any, kind: Any) -> Any:
         return self if machine is None else fields_of(machine).get(self.name)
@@ -347,18 +346,18 @@ class StoredFields(Part):
         self.inexact_defaults = inexact_defaults
 
     def form_of(self, name: str) -> Form:
-        """Of one field."""
+        """The type of a field."""
         return self.forms[name]
 
     def before(self, name: str) -> Any:
-        """What was stored of a field, or its default."""
+        """The stored form of a field, or of its default."""
         stored = self.found(name)
         if stored is not None:
             return stored
         return (self.defaults if self.work.is_exact else self.inexact_defaults).get(name)
 
     def get(self, name: str) -> Any:
-        """The value of a field. Raises AttributeError for one without value and default."""
+        """The value of a field. Raises AttributeError if it is unset and has no default."""
         value = self.fetch(name)
         if value is GONE:
             if name not in self.defaults:
@@ -385,7 +384,7 @@ def _is_update(old: Any, new: Any) -> bool:
 
 
 class StoredDict(Part):
-    """What a machine declares as a dict, and `Table` describes."""
+    """The implementation of a machine's `dict` and `Table` fields."""
 
     def __init__(self, title: str, work: Work, names: Form, form: Form) -> None:
         super().__init__(title, work)
@@ -401,7 +400,7 @@ class StoredDict(Part):
         return self.form
 
     def name_of(self, key: Any) -> str:
-        """Under which text an item lies."""
+        """The string under which a key is stored."""
         if type(key) is str and self.has_texts:
             return key
         names = self.names
@@ -444,7 +443,7 @@ class StoredDict(Part):
         return value
 
     def get(self, key: Any, default: Any = None) -> Any:
-        """As of any dict."""
+        """Like `dict.get`."""
         name = self.name_of(key)
         value = self.fetch(name)
         if (self.ends or self.deadlines) and type(value) in NUMBERS:
@@ -477,13 +476,13 @@ class StoredDict(Part):
         self.remove(name)
 
     def forget(self) -> None:
-        """The command is done."""
+        """Also drop the key spellings that the command used."""
         Part.forget(self)
         if self.spellings is not None:
             self.spellings.asked.clear()
 
     def walk(self) -> None:
-        """The command looks at all items."""
+        """Record that the command depends on all items."""
         if not self.is_used:
             self.enter()
         if self.work.looks is not None:
@@ -614,10 +613,10 @@ class StoredDict(Part):
     def __repr__(self) -> str:
         return repr(self.copy()) if self.work.is_open else f"<{self.title}>"
 
-    # Ends
+    # Expiry
 
     def expire(self, key: Any, seconds: float | None) -> None:
-        """Let an item end in so many seconds; None lets it live on. Raises KeyError."""
+        """Expire an item after `seconds`; None removes its expiry. Raises KeyError."""
         name = self.name_of(key)
         if not self.has(name):
             raise KeyError(key)
@@ -627,7 +626,7 @@ class StoredDict(Part):
         self.deadlines[name] = None if seconds is None else now_ms + max(0, round(seconds * 1000))
 
     def seconds_left(self, key: Any) -> float | None:
-        """How long an item still lives; None where it has no end. Raises KeyError."""
+        """The time until an item expires, or None if it never does. Raises KeyError."""
         name = self.name_of(key)
         if not self.has(name):
             raise KeyError(key)
@@ -635,7 +634,7 @@ class StoredDict(Part):
         return None if deadline is None else self.work.store.left_ms(deadline) / 1000
 
     def deadline_of(self, name: str) -> int | None:
-        """When an item expires, as far as the command has come."""
+        """An item's deadline, including the running command's changes."""
         if name in self.deadlines:
             return self.deadlines[name]
         if name in self.set_names or name in self.changes:

@@ -1,4 +1,4 @@
-"""What a program may name as the type of a dict in a machine's state."""
+"""The annotation for a machine's dict whose items can expire."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ class Table(MutableMapping[K, V]):
 
     @abstractmethod
     def expire(self, key: K, seconds: float | None) -> None:
-        """Let an item end in so many seconds; None lets it live on. Raises KeyError."""
+        """Expire an item after `seconds`; None removes its expiry. Raises KeyError."""
 
     @abstractmethod
     def seconds_left(self, key: K) -> float | None:
-        """How long an item still lives; None where it has no end. Raises KeyError."""
+        """The time until an item expires, or None if it never does. Raises KeyError."""
 
     @abstractmethod
     def copy(self) -> dict[K, V]:

@@ -78,7 +78,7 @@ class Release:
 
     @cached_property
     def code(self) -> int:
-        """Stands for the schema and the code of the migration."""
+        """A fingerprint of the schema and the migration's code."""
         codes = [fingerprint(step.function) for step in self.shape.steps.values()]
         codes += [fingerprint(self.shape.kind.migrate)] if self.has_migrate else []
         return catalog.checksum([self.step_name, codes])

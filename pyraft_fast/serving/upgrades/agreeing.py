@@ -1,11 +1,11 @@
-"""The rules by which nodes agree on the commands of their program. Values in, values out.
+"""The rules by which nodes agree on their program's commands. This module does no I/O.
 
-Every node tells the others what its program can: for each write command the versions it can run,
-the preferred one first. A command may be used when there is a version that every node can run. The
-leader proposes what follows from that; see `worker.data.agreement` for what it is.
+Every node announces the versions of each write command that it can run, preferred version first. A
+command is usable if all nodes share a version. The leader proposes the result as an agreement
+(`worker.data.agreement`).
 
-A node that is silent for long does not count: it cannot hold up the others. If it comes back with
-a program that cannot run what was agreed meanwhile, it gets its data from the others.
+A node that stays silent is left out, so it cannot hold up the others. If it returns with a program
+that cannot run the new entries, it fetches a snapshot.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from pyraft_fast.serving.replica.fill import Fill
 from pyraft_fast.worker.data.agreement import Lacking, Meaning, read_value
 from pyraft_fast.worker.upgrading import Note, Offer
 
-# A note between serving sides, beside those of `digests`; release 02851c3 passes over version 2.
+# These notes share a channel with those of `digests`. Release 02851c3 ignores version 2.
 PROGRAM_NOTE: Final = 3
 NOTE_VERSION: Final = 2
 
@@ -29,9 +29,9 @@ Commands: TypeAlias = Mapping[str, Meaning | Lacking]
 
 
 class Program(NamedTuple):
-    """What a node can: the level of our own commands, and its program's write commands.
+    """What a node supports: its agreement level and its program's write commands.
 
-    `shift_ms` is how far its wall clock is ahead of the log's; None where it does not know.
+    `shift_ms` is how far its wall clock is ahead of the log's, or None if unknown.
     `memory` says how full it is, and `machines` which classes it has for its typed machines.
     """
 
@@ -42,7 +42,7 @@ class Program(NamedTuple):
     machines: Note = MappingProxyType({})
 
 
-LEGACY: Final = Program(1, {})  # a node of a release that tells nothing
+LEGACY: Final = Program(1, {})  # a node whose release does not announce its program
 
 
 def encode(program: Program) -> bytes:
@@ -88,14 +88,14 @@ def can(offer: tuple[Meaning, ...], wanted: Meaning) -> bool:
 def common(offers: Mapping[str, tuple[Meaning, ...]], first: str) -> Meaning | Lacking:
     """The newest version of one command that all nodes can run, or the nodes that are in the way.
 
-    `offers` is by node; of versions with the same number the one that node `first` prefers counts.
+    `offers` is by node; if versions have the same number, node `first` breaks the tie.
     """
     order = sorted(offers, key=lambda nid: (nid != first, nid))
     known = [one for nid in order for one in offers[nid]]
     for one in sorted(known, key=lambda meaning: -meaning.version):
         if all(can(offer, one) for offer in offers.values()):
             return one
-    # Nothing suits all: those are in the way who cannot run what most can.
+    # No version suits all nodes. Name those that lack the most widespread one.
     most = max(known, key=lambda one: sum(can(offer, one) for offer in offers.values()))
     return tuple(sorted(nid for nid, offer in offers.items() if not can(offer, most)))
 
@@ -123,9 +123,9 @@ def fitting(program: Program, stored: Mapping[str, int], is_exact: bool) -> Prog
 def agree(
     now: Commands, programs: Mapping[str, Program], unheard: Lacking, me: str
 ) -> dict[str, Meaning | Lacking]:
-    """What to agree on, given what was agreed until now and the programs of the nodes that count.
+    """The next agreement's commands, given the current ones and the active nodes' programs.
 
-    `unheard` nodes may still say something: nothing new becomes possible before that.
+    No new command or version is allowed until the `unheard` nodes have reported.
     """
     names = {name for program in programs.values() for name in program.offers}
     found: dict[str, Meaning | Lacking] = {}

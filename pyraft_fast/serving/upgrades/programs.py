@@ -1,7 +1,6 @@
-"""What the program in this process can: its own write commands, each in the versions it has.
+"""The write commands of this process's program, with all their versions.
 
-A handler that was replaced while the node runs stays known: the log may still hold commands that
-mean the old one.
+A handler that is replaced at run time is kept, because the log may still need it.
 """
 
 from __future__ import annotations
@@ -21,9 +20,9 @@ Function = Callable[..., Any]
 
 
 class Unable(RaftException):
-    """The entry behind the last one applied has a command that this program cannot run.
+    """The next log entry has a command that this program cannot run.
 
-    `is_begun`: commands before it in the entry were run, so only other data can help.
+    With `is_begun`, part of the entry is already applied, so only a snapshot can help.
     """
 
     def __init__(self, index: int, name: str, meaning: Meaning, is_begun: bool = False) -> None:
@@ -41,7 +40,7 @@ class Unable(RaftException):
 
 
 def code_of(function: Function) -> int:
-    """Stands for the code of a handler; 0 where nobody can tell."""
+    """A fingerprint of a handler's code, or 0 if it is unknown."""
     code = marks_of(function).code
     return fingerprint(function) if code is None else code()
 
@@ -60,9 +59,9 @@ class Functions:
         self._known: dict[str, list[tuple[Meaning, Function]]] = {}
 
     def look(self) -> dict[str, tuple[Meaning, ...]]:
-        """Read the tables anew; returns what to offer, the preferred version of a command first.
+        """Reread the handler tables, and return each command's versions, preferred first.
 
-        What the tables no longer have is not offered, though it can still be run.
+        A removed handler is no longer offered, but can still run log entries.
         """
         offers: dict[str, tuple[Meaning, ...]] = {}
         for offset, worker in list(self._worker_map.items()):
@@ -90,7 +89,7 @@ class Functions:
         return tuple(meaning for meaning, _ in known)
 
     def find(self, key: str, meaning: Meaning) -> Function | None:
-        """What runs a command in this version; None where the program has no such code."""
+        """The function for this version of a command, or None."""
         for known, function in self._known.get(key, ()):
             if known.is_same(meaning):
                 return function

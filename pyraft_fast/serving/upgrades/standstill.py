@@ -1,13 +1,13 @@
-"""What a node does when the log asks for what its program cannot run.
+"""What a node does when its program cannot run a log entry.
 
 An example: a program is killed, and started again without its handler `price`, or with another
-version of it. Entry 50 of the log says `price tea 100`. To run other code, or none, would change
-what was acknowledged. So the node stands still at entry 49:
+version of it. Entry 50 of the log says `price tea 100`. Running other code, or none, would change
+acknowledged data. So the node stands still at entry 49:
 
 1. The program may add the handler a moment later, as it does after `start()`. Then it goes on.
-2. Other nodes have run the entry: this one gets their data, and goes on behind it. Where none has,
-   since all were killed and come back with another program, it says so and waits on.
-3. Alone it stops, and says which handler is missing and what to do.
+2. If another node has applied the entry, this one fetches a snapshot from it. If none has, because
+   all were killed and restarted with another program, it logs the problem and keeps waiting.
+3. A single node exits, and says which handler is missing and what to do.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, Meaning, key_of
 from pyraft_fast.worker.data.watches import EXEC
 
-LOOK_SECONDS: Final = 0.05  # between looks whether the program has the handler
-OTHERS_SECONDS: Final = 0.5  # that it has for that, before others are asked for their data
+LOOK_SECONDS: Final = 0.05  # between checks for the handler
+OTHERS_SECONDS: Final = 0.5  # before other nodes are asked for a snapshot
 ALONE_SECONDS: Final = 5.0  # before a node without others gives up
-LEGACY_SECONDS: Final = 4.0  # before others count as nodes of a release that knows no versions
-ASK_SECONDS: Final = 5.0  # between questions for data: another node may have them
-HELP_SECONDS: Final = 15.0  # without data, before somebody is told what to do
+LEGACY_SECONDS: Final = 4.0  # before assuming that the other nodes' release has no versions
+ASK_SECONDS: Final = 5.0  # between requests for a snapshot
+HELP_SECONDS: Final = 15.0  # without a snapshot, before advice is logged
 
 
 UNSTATED: Final = Meaning(1, 0, False)
@@ -66,7 +66,7 @@ class StandstillOwner(Protocol):
 
 
 class Standstill:
-    """From an Unable until the log goes on. Loop thread only."""
+    """Handles an `Unable` until the log can continue. Loop thread only."""
 
     def __init__(
         self,
@@ -83,7 +83,7 @@ class Standstill:
         self._since = self._asked = 0.0
         self._has_helped = False
         self._timer: asyncio.TimerHandle | None = None
-        self.is_fetching = False  # records are passed over until a snapshot comes
+        self.is_fetching = False  # records are skipped until a snapshot comes
 
     def __bool__(self) -> bool:
         return self._error is not None
@@ -94,13 +94,13 @@ class Standstill:
         return self._error is not None and self._error.is_begun
 
     def begin(self, error: Unable) -> None:
-        """The log cannot go on."""
+        """Start waiting at the entry that raised `error`."""
         self._error = error
         self._since = self._loop.time()
         self._look()
 
     def end(self) -> None:
-        """Data came that hold the entry, or the node stops."""
+        """Stop waiting, because the log can continue or the node is stopping."""
         self._error = None
         self.is_fetching = False
         if self._timer is not None:

@@ -1,16 +1,14 @@
-"""Which commands may be used: agrees on it with the other nodes, and says what the log means.
+"""Agrees with the other nodes on usable commands, and picks the code for each log entry.
 
-Each node tells the others once a second, and at once when it may be news, what its program can
-(`agreeing.Program`). The leader proposes what follows; see `worker.data.agreement` for what becomes
-part of the replicated state. A client that calls what not all nodes have is refused by name, before
-anything is in the log.
+Each node announces its program (`agreeing.Program`) every second and after each change. The leader
+proposes the resulting agreement (`worker.data.agreement`). A command that some nodes lack is
+refused before it reaches the log.
 
-A log entry may ask for a version that this program does not have: `foreign` names such commands,
-and `standstill` has what happens then.
+`foreign` lists agreed commands that this program cannot run. `standstill` handles entries that
+contain one.
 
-At level 1 the log does not say what it means. There a small file of the node says with which
-program it was run so far (`_before`), so that a changed program is noticed at its first start. The
-leader then agrees with the others on level 2.
+At level 1 the log records no versions. Instead, a small file records the program that the node has
+run so far (`_before`). If the program changes, the leader moves the cluster to level 2.
 """
 
 from __future__ import annotations
@@ -66,11 +64,11 @@ from pyraft_fast.worker.upgrading import MIGRATE, MachineVersions, Note, early_p
 
 logger = logging.getLogger(__name__)
 
-SILENT_SECONDS: Final = 10.0  # then a node does not count any more
-LEGACY_SECONDS: Final = 3.0  # that a node tells of digests and not of its program
-SHIFT_SECONDS: Final = 3.0  # that a clock counts that was told of
-MEMORY_SECONDS: Final = 3.0  # and how full a node is
-AGAIN_SECONDS: Final = 2.0  # between proposals of the same
+SILENT_SECONDS: Final = 10.0  # before a silent node is left out of agreements
+LEGACY_SECONDS: Final = 3.0  # of digests without a program, before a node counts as level 1
+SHIFT_SECONDS: Final = 3.0  # for which a reported clock is valid
+MEMORY_SECONDS: Final = 3.0  # for which reported memory use is valid
+AGAIN_SECONDS: Final = 2.0  # before a proposal is repeated
 NAMES_SHOWN: Final = 10
 AGREEMENT_LEVEL: Final = 2  # the first level at which the log names the version of each command
 
@@ -118,7 +116,7 @@ def needs_upgrade(name: str, older: list[str], unheard: list[str]) -> TryAgain:
 
 
 def do_agree(node: Any, words: list[Any]) -> bool:
-    """Entry `AGREE index agreement`: in force from here on, if that of entry `index` was before."""
+    """Apply `AGREE index agreement`, if the current agreement is still that of entry `index`."""
     store = node.store
     if store.agreement.index != words[1]:
         return False  # it was made without knowing the newest one
@@ -127,7 +125,7 @@ def do_agree(node: Any, words: list[Any]) -> bool:
 
 
 class Versions:
-    """Loop thread only, but for `changed`."""
+    """One node's side of the agreement. Loop thread only, except for `changed`."""
 
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, owner: VersionOwner, folder: str
@@ -142,16 +140,16 @@ class Versions:
         self.mine = Program(LEVEL, {})
         self.foreign: dict[str, Meaning] = {}  # agreed on, and not in this program
         self.accepts_changes = False  # run the log through changed code, whatever it does
-        self.accepted: dict[str, Meaning] = {}  # what then runs with other code than it meant
+        self.accepted: dict[str, Meaning] = {}  # commands that were accepted with changed code
         self._leads = False
-        self.databases = COUNT_FIRST  # that there are to be, by this node's settings
+        self.databases = COUNT_FIRST  # how many this node's settings ask for
         self._is_young = False  # the cluster was founded after this node started
-        self.used: dict[str, int] = {}  # versions that the log has behind the newest snapshot
-        self._others: dict[str, float] = {}  # members besides this one, since when
+        self.used: dict[str, int] = {}  # versions used in the log since the newest snapshot
+        self._others: dict[str, float] = {}  # the other members, and when we learned of them
         self._heard: dict[str, tuple[Program, float]] = {}
-        self._mute: dict[str, float] = {}  # since when nodes tell of digests alone
+        self._mute: dict[str, float] = {}  # since when each node has sent only digests
         self._is_stale = True  # a table changed since `look`
-        self._proposed = (-1, 0.0)  # behind the agreement of which entry, and when
+        self._proposed = (-1, 0.0)  # the agreement that it builds on, and when to retry
         self._asked_level = 1
         self._warned: set[str] = set()
         self.folder = folder
@@ -170,7 +168,7 @@ class Versions:
     # What the log means at level 1
 
     def begin(self, cluster: int) -> None:
-        """The node has files, of this cluster: with which program was its log run?"""
+        """Load the record of which program has run this cluster's log."""
         self._cluster = cluster
         match read_small(self._path):
             case [int(noted), dict(commands)] if noted == cluster != 0:
@@ -190,29 +188,29 @@ class Versions:
             write_small(self._path, [self._cluster, said])
 
     def forget_before(self) -> None:
-        """The others are of a release that runs the log by whatever program there is."""
+        """Run the log with the current program, as the other nodes' older release does."""
         self._before = {}
         self.find_foreign()
 
     @property
     def has_new_others(self) -> bool:
-        """Whether a member was heard of that knows of agreements."""
+        """Whether any other member is known to support agreements."""
         return any(program.level > 1 for program, _ in self._heard.values())
 
     def _in_force(self) -> Mapping[str, Meaning | Lacking]:
         agreement = self.host.store.agreement
         return self._before if agreement.level == 1 else agreement.commands
 
-    # What this program can
+    # This program
 
     def changed(self) -> None:
-        """A table changed; from any thread."""
+        """Report that a handler table changed. Thread-safe."""
         self._is_stale = True
-        with contextlib.suppress(RuntimeError):  # the loop is closed: nobody asks any more
+        with contextlib.suppress(RuntimeError):  # the loop is closed
             self.loop.call_soon_threadsafe(self.look)
 
     def look(self) -> None:
-        """Find out what this program can, if its tables have changed."""
+        """Update this node's offers if its handler tables have changed."""
         if not self._is_stale:
             return
         self._is_stale = False
@@ -231,7 +229,7 @@ class Versions:
         self.find_foreign()
 
     def agreed(self) -> None:
-        """Another agreement is in force."""
+        """React to a new agreement."""
         self.find_foreign()
         if self._leads and self.mine.machines:
             self.loop.call_soon(self._follow_up)
@@ -239,7 +237,7 @@ class Versions:
         self._owner.agreement_changed()
 
     def find_foreign(self) -> None:
-        """The program changed, or the agreement: is there anything that only others can run?"""
+        """Recompute `foreign` after a change to the program or the agreement."""
         machines = self.machines.examine()
         if machines != self.mine.machines:
             self.mine = self.mine._replace(machines=machines)
@@ -247,7 +245,7 @@ class Versions:
         for conflict in self.machines.conflicts():
             self._warn(f"{conflict}. Its commands are refused")
         before = bool(self.foreign)
-        self.foreign.clear()  # the same object for ever: who applies the log looks at it
+        self.foreign.clear()  # in place, because the applier holds a reference
         for key, said in self._in_force().items():
             if isinstance(said, Meaning) and self._find(key, said) is None:
                 self.foreign[key] = said
@@ -267,7 +265,7 @@ class Versions:
         return offer is None or offer.is_usable or self.host.store.level < MACHINES_LEVEL
 
     def _find(self, key: str, said: Meaning) -> Function | None:
-        """What runs a command of the log in the version agreed on."""
+        """The function for the agreed version of a command, or None."""
         function = self._functions.find(key, said) if self._fits(key, said) else None
         if function is None and self.accepts_changes and not self._others:
             function = self._functions.newest(key)
@@ -287,16 +285,16 @@ class Versions:
         self.tell()
 
     def tell(self) -> None:
-        """Say what this node can, and what its clock says."""
+        """Announce this node's program, clock and memory use."""
         if self._others:
             self._owner.send_note("", encode(self._owner.describe(self.mine)))
 
     def reachable(self, level: int) -> list[str]:
-        """The other members that spoke lately and know this level."""
+        """The other members that reported recently and know this level."""
         return [nid for nid in self.fills() if self._heard[nid][0].level >= level]
 
     def shifts(self) -> dict[str, int]:
-        """Of the wall clocks of other members that spoke lately; see `clocks`."""
+        """The clock shifts that other members reported recently; see `clocks`."""
         now = self.loop.time()
         return {
             nid: program.shift_ms
@@ -305,7 +303,7 @@ class Versions:
         }
 
     def fills(self) -> dict[str, tuple[Fill, float]]:
-        """Of the memory of other members that spoke lately, and when they did; see `memory`."""
+        """Other members' recent memory reports, with their times; see `memory`."""
         now = self.loop.time()
         return {
             nid: (program.memory, at)
@@ -319,7 +317,7 @@ class Versions:
         self._offer(agreement, agreement._replace(shift_ms=shift_ms))
 
     def heard(self, nid: str, note: bytes) -> bool:
-        """A note of another node came; False when it is about digests."""
+        """Handle a note from another node. Returns False if it is about digests."""
         now = self.loop.time()
         try:
             program = decode(note)
@@ -336,13 +334,13 @@ class Versions:
             self._owner.peer_memory_changed()
         if before is None or before[0][:2] != program[:2] or before[0].machines != program.machines:
             if before is None:
-                self.tell()  # it may be new, and wait for the same
+                self.tell()  # it may have just started, and be waiting for our note
             self._compare(nid, program)
             self._follow_up()
         return True
 
     def _heard_digest(self, nid: str, now: float) -> None:
-        """A node that tells of digests for a while, and not of its program, is an old one."""
+        """Treat a node as level 1 if it keeps sending digests but no program."""
         told = self._heard.get(nid)
         if told is not None and now - told[1] <= LEGACY_SECONDS:
             return
@@ -350,7 +348,7 @@ class Versions:
             self._heard[nid] = (LEGACY, now)
 
     def _compare(self, nid: str, program: Program) -> None:
-        """Name code that differs under the same stated version: nobody else would notice."""
+        """Warn about different code under the same stated version, which nothing else checks."""
         for name, offer in program.offers.items():
             mine = {one.version: one for one in self.mine.offers.get(name, ())}
             for one in offer:
@@ -368,7 +366,7 @@ class Versions:
             self.host.log_warn(text)
 
     def _counted(self) -> tuple[dict[str, Program], Lacking]:
-        """The programs of the nodes that count, and the nodes that may still say something."""
+        """The programs of the active nodes, and the nodes that we are still waiting for."""
         now, level = self.loop.time(), self.host.store.agreement.level
         counted = {self.host.nid: self.mine}
         unheard = []
@@ -384,7 +382,7 @@ class Versions:
     # Agreeing
 
     def lead(self, leads: bool, is_young: bool) -> None:
-        """This node leads and serves, or no longer; the cluster is young: nothing is as it was."""
+        """Set whether this node leads. A newly founded cluster (`is_young`) gets the top level."""
         self._leads, self._is_young = leads, is_young
         self._keep()
         if leads and not self._others and self.machines.is_due:
@@ -400,7 +398,7 @@ class Versions:
         self.consider()
 
     def tick(self) -> None:
-        """About a second passed."""
+        """Do the periodic work, about once a second."""
         if self.mine.machines:
             self.find_foreign()
         self.tell()
@@ -408,17 +406,14 @@ class Versions:
         self._count_databases()
 
     def _count_databases(self) -> None:
-        """Where this node leads: let all nodes have as many databases as its settings say.
-
-        Commands that name one must do the same on each of them.
-        """
+        """As leader, replicate the configured number of databases, which all nodes must share."""
         store = self.host.store
         is_news = store.databases.count != self.databases
         if self._leads and is_news and store.level >= DATABASES_LEVEL:
             self._owner.write_ahead([COUNT, self.databases])
 
     def consider(self) -> None:
-        """Where this node leads: propose what follows from what the nodes can, if that is news."""
+        """As leader, propose a new agreement if the nodes' programs call for one."""
         now = self.loop.time()
         agreement = self.host.store.agreement
         if not self._leads or (self._proposed[0] == agreement.index and now < self._proposed[1]):
@@ -428,7 +423,7 @@ class Versions:
             self._offer(agreement, changed)
 
     def _next(self, agreement: Agreement) -> Agreement | None:
-        """What should be agreed on; None when that is so already."""
+        """The agreement to propose, or None if the current one is right."""
         commands = self._agree(agreement.level)
         wanted = LEVEL if self._is_young else self._asked_level
         if self.machines.is_due or self.host.store.databases.enter(MACHINES).data:
@@ -463,7 +458,7 @@ class Versions:
         return self.machines.machine_of(key) if key in self.mine.offers else key.rpartition(".")[0]
 
     def _is_known(self, level: int) -> bool:
-        """Whether every member is known to know that level, also those that are away."""
+        """Whether all members, including absent ones, have reported at least this level."""
         return not self._older(level)
 
     def _older(self, level: int) -> list[str]:
@@ -515,8 +510,8 @@ class Versions:
     # What a command means
 
     def dispatch(self, offset: int, name: str, function: Function) -> Function | RaftException:
-        """For a write that is called now: the function that the log will run, or why it may not."""
-        self.look()  # first: what follows from a changed table comes in front of this command
+        """The function that the log will run for a new write, or the error that refuses it."""
+        self.look()  # first, so that a new agreement precedes this command in the log
         agreement = self.host.store.agreement
         level = marks_of(function).level
         if agreement.level == 1 and level_of(name) == level == 1:
@@ -559,7 +554,7 @@ class Versions:
         return error or refusal(name, nids)
 
     def need(self, level: int, name: str) -> RaftException | None:
-        """Let the log come to this level in front of a command; or why that may not be yet."""
+        """Propose the level that a command needs, or return why that is not possible yet."""
         agreement = self.host.store.agreement
         if level <= agreement.level:
             return None
@@ -570,7 +565,7 @@ class Versions:
         return error
 
     def _ask(self, level: int, name: str) -> RaftException | None:
-        """Let the next agreement have this level, since a command wants it; or why it may not."""
+        """Request this level for the next agreement, or return why that is not possible yet."""
         unknown = sorted(self._older(level))
         if unknown:
             return needs_upgrade(name, [nid for nid in unknown if nid in self._heard], unknown)
@@ -592,9 +587,9 @@ class Versions:
         return None
 
     def logged(self, offset: int, name: str, own: Function | None) -> Function | None:
-        """For a command of the log: the function that all nodes run; `own` is the table's.
+        """The function for a logged command, or None if this node lacks it.
 
-        None where this node has none, though others may.
+        `own` is the function in the handler table.
         """
         agreement = self.host.store.agreement
         if offset == SYSTEM_OFFSET:
@@ -639,10 +634,10 @@ class Versions:
         return function
 
     def is_settling(self, is_young: bool) -> bool:
-        """Whether commands of this program may be refused now that can be used in a moment.
+        """Whether some commands may be refused now but become usable shortly.
 
-        Then a member was not heard of yet, or what follows is on its way to the log. An older
-        cluster (not `is_young`) at level 1 agrees on nothing before something new is used.
+        That is so while a member has not reported yet, or an agreement is on its way. At level 1,
+        an existing cluster (not `is_young`) makes no agreement until a new feature is used.
         """
         if not self.mine.offers:
             return False
