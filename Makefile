@@ -1,5 +1,5 @@
-# Two commands for a fresh machine: `make run` starts a node, `make test` passes the tests.
-# Settings: PYTHON (which interpreter), VENV (where its environment lies), ARGS (more flags).
+# On a fresh machine, `make run` starts a node and `make test` runs the tests. Settings: PYTHON (the
+# interpreter), VENV (the virtual environment), ARGS (extra flags).
 
 PYTHON ?=
 # For `make wheels` and `make test-long`: PYTHON if it is set, or else every supported one here.
@@ -9,7 +9,8 @@ PORT ?= 5010
 DIR ?= data
 ARGS ?=
 BIN = $(VENV)/bin
-# Some of these are compiled (setup.py names them), and their numbers and those of limits.py in.
+# setup.py compiles some modules of these packages, and inlines their constants and those of
+# limits.py.
 ROOMS = core consensus machines rdb serving/* storage worker worker/*
 COMPILED = pyraft_fast/limits.py $(wildcard $(ROOMS:%=pyraft_fast/%/*.py))
 SOURCES = setup.py pyproject.toml pyraft_fast/version.py $(wildcard ext/* pyraft_fast/*.pxd $(ROOMS:%=pyraft_fast/%/*.pxd)) $(COMPILED)
@@ -37,8 +38,8 @@ test: $(VENV)/.ready-test
 	@$(MAKE) --no-print-directory -j2 check bytecode
 	$(PYTEST) -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(ARGS)
 
-# Tests start many processes, so they keep what Python compiles whatever the shell says; and the first
-# time that is done beside `check`, once for all workers.
+# Tests start many processes, so always cache bytecode. The first run fills that cache for all
+# workers while `check` runs.
 PYTEST = env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m pytest
 bytecode: $(VENV)/.ready-test
 	@$(PYTEST) --collect-only --quiet >/dev/null || true

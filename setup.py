@@ -1,10 +1,10 @@
-"""Builds the compiled hot path; everything else about the package is in pyproject.toml.
+"""Builds the compiled hot path. The rest of the package is described in pyproject.toml.
 
-Codecs, shared memory and sockets are written in Cython (`ext`). All else is Python, and what runs
-for every command or batch is compiled as it stands: the sources stay what tests and the simulator
-run and what people read. Cython compiles the classes of serving, with the types in the .pxd beside
-each; mypyc compiles what consensus does per batch and the handlers of Redis' commands. No
-coroutines: compiled ones do not see all that asyncio throws into them.
+Codecs, shared memory and sockets are written in Cython (`ext`). Everything else is Python. Modules
+that run for every command or batch are compiled unchanged, so tests and the simulator can run the
+same source. Cython compiles the serving classes, using the types in their .pxd files. mypyc
+compiles the per-batch consensus code and the Redis command handlers. Coroutines are not compiled,
+because they would miss some exceptions that asyncio throws into them.
 """
 
 import hashlib
@@ -25,7 +25,7 @@ from zipfile import ZipFile
 from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
 
-# Not for a command that only asks about the package, as pip does twice: that takes some seconds.
+# Translating takes seconds, so skip it when pip only asks for metadata, which it does twice.
 BUILDS = bool({"build", "build_ext", "bdist_wheel", "editable_wheel", "install"} & set(sys.argv))
 if BUILDS:
     from Cython.Build import cythonize
@@ -39,23 +39,23 @@ if not shutil.which(sysconfig.get_config_var("CC").split()[0]):
     os.environ.setdefault("CC", "cc")
 
 TRACE = bool(os.environ.get("PYRAFT_FAST_TRACE"))
-LEVEL = os.environ.get("PYRAFT_FAST_OPT", "1")  # of the C compiler: 0 builds in half the time
+LEVEL = os.environ.get("PYRAFT_FAST_OPT", "1")  # the C compiler's -O; 0 halves the build time
 JOBS = os.cpu_count() or 1
-# Of what was compiled before. Another checkout may share it, as the test of the wheel does.
+# The build cache. Checkouts can share it, as the wheel test does.
 OBJECTS = Path(os.environ.get("PYRAFT_FAST_OBJECTS", "build/objects"))
 UNUSED_SECONDS_MAX = 7 * 24 * 3600
 BUILD_DIR = "build/cython-trace" if TRACE else "build/cython"
 NAMES = sorted(path.stem for path in Path("ext").glob("*.pyx"))
 # Python's own flags ask for debug information: five times the size, a quarter more time to build.
 FLAGS = ["-g0", "-include", "ext/cold_paths.h", "-include", "ext/old_glibc.h"]
-# Warnings help whoever writes C, with PYRAFT_FAST_TRACE. They take a tenth of the compiler's time.
+# Warnings take a tenth of the compile time, so they are enabled only with PYRAFT_FAST_TRACE.
 QUIET = (
     "all", "sign-compare", "free-nonheap-object", "mismatched-dealloc", "stringop-overflow",
     "stringop-overread",
 )  # fmt: skip
 FLAGS += [] if TRACE else [f"-Wno-{name}" for name in QUIET]
 SHARED = sorted(glob("ext/*.h") + glob("ext/*.pxi") + glob("pyraft_fast/**/*.pxd", recursive=True))
-# Each has a .pxd beside it, which says what is compiled how.
+# Each of these modules has a .pxd file that declares its C types.
 TYPED = sorted(path[:-4] for path in glob("pyraft_fast/*/**/*.pxd", recursive=True))
 CONSENSUS = [
     *sorted(set(glob("pyraft_fast/core/*.py")) - {"pyraft_fast/core/__init__.py"}),
@@ -106,8 +106,8 @@ HANDLERS = [
     "pyraft_fast/worker/commands/zrange.py",
     "pyraft_fast/worker/commands/zsets.py",
 ]
-# What works for every command or batch, functions of mypyc among it. These files get -O2. It takes
-# the C compiler nearly twice as long as -O1, and spares them 5 to 15 % of their instructions.
+# Code that runs for every command or batch gets -O2. That takes nearly twice as long to compile as
+# -O1, and saves 5 to 15 % of the instructions.
 HOT = {
     "_ahead", "_lua", "_quorum", "_resp", "_wire",
     "apply", "connection", "gate", "origin", "reader", "row",
@@ -140,7 +140,7 @@ def hot_path() -> list[Extension]:
 
 
 def translated(extensions: list[Extension], directives: dict[str, bool]) -> list[Extension]:
-    """To C, all before the first is compiled: that runs in threads, which Cython does not know."""
+    """Translate everything to C first. Compiling uses threads, and Cython is not thread-safe."""
     directives = {"language_level": 3, "linetrace": TRACE, **directives}
     return cythonize(extensions, compiler_directives=directives, build_dir=BUILD_DIR, nthreads=JOBS)
 
@@ -159,7 +159,7 @@ def compiled(name: str, sources: list[str]) -> list[Extension]:
 
 
 def made_before() -> Path:
-    """Where all extensions are kept once they are made, by all that they are made of."""
+    """The cache folder for the finished extensions, keyed by all their inputs."""
     tools = sys.version, version("cython"), version("mypy"), os.environ.get("CC"), LEVEL, TRACE
     key = hashlib.sha256(repr((tools, os.environ.get("CFLAGS"))).encode())
     package = [path for path in Path("pyraft_fast").rglob("*.p*") if path.suffix != ".pyc"]
@@ -174,25 +174,25 @@ def all_extensions() -> list[Extension]:
         return [Extension(name, []) for name in ZipFile(MADE).namelist()]
     groups = [beside(compiled, "_consensus", CONSENSUS), beside(compiled, "_handlers", HANDLERS)]
     made = [*hot_path(), *(one for wait in groups for one in wait())]
-    # The largest first, so that no processor is left with a long one at the end.
+    # Largest first, so that the build does not end with one CPU on a long job.
     return sorted(made, key=lambda one: sum(map(os.path.getsize, one.sources)), reverse=True)
 
 
 def beside(function: Callable[..., Any], *given: Any) -> Callable[[], Any]:
-    """Call it in a process of its own. What this returns waits for the result."""
-    fork = get_context("fork")  # nothing here can be imported: pip runs this file as a text
+    """Start the call in a child process, and return a function that waits for its result."""
+    fork = get_context("fork")  # pip executes this file as text, so a child cannot import it
     result, sender = fork.Pipe(duplex=False)
     fork.Process(target=lambda: sender.send(function(*given))).start()
-    sender.close()  # if it fails, it says why, and the result is an EOFError
+    sender.close()  # if the child fails, it prints why and we get an EOFError
     return result.recv
 
 
 class BuildSideBySide(build_ext):
-    """Compiles the C files of all extensions with all processors, the largest first.
+    """Compiles the C files of all extensions in parallel, largest first.
 
-    setuptools runs extensions side by side, but the files of one after the other, and all of them
-    each time. Here what has been compiled once is kept, and found by all that went into it; and so
-    are all extensions together, since translating them to C takes long, too.
+    setuptools compiles an extension's files one by one, and rebuilds them all each time. We cache
+    each object file by its inputs. The finished extensions are cached too, because translating to C
+    is also slow.
     """
 
     def build_extensions(self) -> None:
@@ -220,7 +220,7 @@ class BuildSideBySide(build_ext):
                 options["extra_postargs"] = ["-O2" if flag == "-O1" else flag for flag in given]
             flags = options["macros"], options["extra_postargs"]
             key = hashlib.sha256(repr((sys.version, version("mypy"), flags)).encode())
-            # Of mypyc's modules each sees the headers of all, which lie beside them.
+            # Each mypyc module depends on the headers of all the others.
             beside = glob(f"{os.path.dirname(source)}/**/*.h", recursive=True)
             for path in (source, *sorted(glob("ext/*.h")), *sorted(beside)):
                 key.update(Path(path).read_bytes())
