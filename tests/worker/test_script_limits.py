@@ -189,3 +189,17 @@ def test_scripts_that_write_see_nothing_that_belongs_to_one_node(node: FakeNode)
     idle = "return redis.call('object', 'idletime', 'text')"
     assert "differs from node to node" in str(node.ask("eval", idle, "0"))
     assert node.run("eval_ro", idle, "0") == 0
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "redis.sha1hex(value)",
+        "select(2, pcall(function() return _G[value] end))",
+        "tostring(setmetatable(value, {__metatable = {__tostring = true}}))",
+    ],
+)
+def test_a_script_cannot_learn_the_address_of_a_table(node: FakeNode, text: str) -> None:
+    script = "local function of(value) return TEXT end local a, b = {}, {} return {of(a), of(b)}"
+    first, second = node.run("eval", script.replace("TEXT", text), "0")
+    assert first == second

@@ -87,16 +87,22 @@ local function ordered_foreach(values, work)
   return table.foreach(values, work)
 end
 
+-- `getmetatable` can be misled by a `__metatable` field; `tostring` cannot.
+local metatable_of = host.level3 and debug.getmetatable or getmetatable
+
 local function shown(...)
   if select("#", ...) == 0 then error("bad argument #1 to 'tostring' (value expected)", 2) end
   local value = ...
   local kind = type(value)
   if OBJECTS[kind] then
-    local meta = getmetatable(value)
+    local meta = metatable_of(value)
     if type(meta) ~= "table" or not rawget(meta, "__tostring") then return kind end
   end
   return tostring(value)
 end
+
+-- For text that a script can read. Level 2 must keep the step count of the built-in function.
+local as_text = host.level3 and shown or tostring
 
 local function safe_setmetatable(value, meta)
   if type(meta) == "table" and rawget(meta, "__mode") then
@@ -155,7 +161,7 @@ local function status_reply(...) return { ok = one_text("status_reply", ...) } e
 
 local function sha1hex(...)
   if select("#", ...) ~= 1 then error("wrong number of arguments", 2) end
-  return host.sha1hex(tostring(...))
+  return host.sha1hex(as_text(...))
 end
 
 local function log(level, ...)
@@ -290,7 +296,7 @@ local function register_function(...)
 end
 
 local function no_global(_, name)
-  error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
+  error("Script attempted to access nonexistent global variable '" .. as_text(name) .. "'", 2)
 end
 
 local while_loading = shielded(setmetatable({
