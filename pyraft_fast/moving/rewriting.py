@@ -1,4 +1,4 @@
-"""Rewrites the commands that Redis 8 and Valkey 9 log in an AOF as commands of Redis 7.0.
+"""Rewrites the commands in an AOF that Redis 7.0 would not accept from a client.
 
 A conditional write is logged only if it took effect, so conditions can simply be dropped. Commands
 without an equivalent are left as they are, and fail when they are replayed.
@@ -13,7 +13,9 @@ from pyraft_fast.rdb.streams import NOBODY
 
 Commands = list[list[str]]
 SET_CONDITIONS: Final = frozenset({"IFEQ", "IFNE", "IFDEQ", "IFDNE"})
-XADD_DROPPED: Final = {"KEEPREF": 1, "IDMPAUTO": 2, "IDMP": 3}  # with the words that each takes
+# Options of XADD and XTRIM to drop, with their lengths in words. Redis logs `MAXLEN ~ 5 LIMIT 100`
+# with its exact result, as in `MAXLEN = 20 LIMIT 100`, and ignores the limit when it loads that.
+STREAM_DROPPED: Final = {"KEEPREF": 1, "IDMPAUTO": 2, "IDMP": 3, "LIMIT": 2}
 
 
 def rewrite(words: list[str]) -> Commands:
@@ -49,14 +51,14 @@ def _hsetex(words: list[str]) -> Commands:
     return [words if has_deadline else ["hset", words[1], *pairs]]
 
 
-def _xadd(words: list[str]) -> Commands:
+def _xadd_or_xtrim(words: list[str]) -> Commands:
     kept, at = words[:2], 2
     while at < len(words) and not words[at][:1].isdigit():  # up to the entry's id
         option = words[at].upper()
-        size = XADD_DROPPED.get(option, 1)
-        if option in ("MAXLEN", "MINID", "LIMIT"):
+        size = STREAM_DROPPED.get(option, 1)
+        if option in ("MAXLEN", "MINID"):
             size = 3 if words[at + 1] in ("=", "~") else 2
-        if option not in XADD_DROPPED:
+        if option not in STREAM_DROPPED:
             kept += words[at : at + size]
         at += size
     return [kept + words[at:]]
@@ -78,10 +80,10 @@ RULES: Final[dict[str, Callable[[list[str]], Commands]]] = {
     "hsetex": _hsetex,
     "msetex": _msetex,
     "set": _set,
-    "xadd": _xadd,
+    "xadd": _xadd_or_xtrim,
     "xcfgset": lambda words: [],  # concerns only IDMP
     "xdelex": _xdelex,
     "xidmprecord": lambda words: [],
     "xnack": _xnack,
-    "xtrim": lambda words: [words[:2] + [word for word in words[2:] if word.upper() != "KEEPREF"]],
+    "xtrim": _xadd_or_xtrim,
 }
