@@ -34,6 +34,8 @@ from pyraft_fast.link.pipe import OPS
 
 COMMIT_SECONDS_MAX: Final = 1.8
 FORWARD_SECONDS_MAX: Final = 2.0
+READY_SECONDS_MAX: Final = 1.0  # the part of a transfer's time that may go to an unready target
+READY_POLL_SECONDS: Final = 0.05
 TRANSFER_SECONDS_MAX: Final = 1.8
 # Requests to join. OBSERVE is separate so that release 02851c3, which does not know it, cannot make
 # an observer a voter by mistake.
@@ -68,6 +70,7 @@ class Leading(Protocol):
     @property
     def membership(self) -> Membership: ...
     def propose_change(self, op: str, nid: str, addr: str, incarnation: int) -> int: ...
+    def is_unready(self, nid: str) -> bool: ...
     def begin_transfer(self, nid: str) -> None: ...
     async def changed(self) -> None:
         """Return after the next turn that moved commit, role or membership."""
@@ -240,7 +243,14 @@ class Control:
             self._observers.discard(answer.incarnation)
 
     async def _transfer(self, nid: str) -> dict[str, object]:
-        await self._hand_over(nid, TRANSFER_SECONDS_MAX)
+        # A node that was just promoted is ready in a moment. One that replays its log may not be.
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        while self._member.is_unready(nid):
+            if loop.time() - began >= READY_SECONDS_MAX:
+                raise TryAgain(f"node {nid} is not ready to serve clients; nothing was changed")
+            await asyncio.sleep(READY_POLL_SECONDS)
+        await self._hand_over(nid, TRANSFER_SECONDS_MAX - (loop.time() - began))
         return {}
 
     async def _hand_over(self, nid: str, seconds: float) -> None:

@@ -50,6 +50,7 @@ from pyraft_fast.consensus.witness import number_of_start
 from pyraft_fast.core.log import RaftLog
 from pyraft_fast.core.membership import Membership
 from pyraft_fast.core.raft import Raft
+from pyraft_fast.core.transfer import is_unready
 from pyraft_fast.core.work import Config, Role
 from pyraft_fast.errors import (
     ClusterDown,
@@ -540,6 +541,10 @@ class Node:
         index = self.raft.propose_change(op, nid, addr, incarnation, now_ms)
         self._wake()
         return index
+
+    def is_unready(self, nid: str) -> bool:
+        """Whether this node leads, and knows that the voter `nid` could not serve in its place."""
+        return self.is_leader and is_unready(self.raft, nid)
 
     def begin_transfer(self, nid: str) -> None:
         """Call `Raft.transfer` and schedule a turn."""

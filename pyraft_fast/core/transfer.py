@@ -53,6 +53,14 @@ def is_alive(raft: State, peer: Progress) -> bool:
     return raft.ticks - peer.heard_tick < raft.config.election_ticks_max
 
 
+def is_unready(raft: State, nid: str) -> bool:
+    """Whether `nid` is a voter that answers but is known not to be ready for clients."""
+    peer = raft.progress.get(nid)
+    if peer is None or not peer.is_voter:
+        return False
+    return is_alive(raft, peer) and not raft.ready.get(nid, True)
+
+
 def best_successor(raft: State, can_catch_up: bool = True) -> Progress | None:
     """Choose among the voters that answer: a ready one first, then the longest log.
 

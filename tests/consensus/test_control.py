@@ -45,3 +45,19 @@ def test_an_older_release_is_told_that_it_lacks_what_the_log_holds() -> None:
 
     with pytest.raises(MembershipError, match="release of node 4 lacks: install"):
         asyncio.run(Control(cast(Any, member)).from_peer("JOIN", args))
+
+
+def test_a_transfer_waits_briefly_for_its_target_to_become_ready(monkeypatch: Any) -> None:
+    def begin_transfer(nid: str) -> None:
+        member.is_leader, member.leader_nid = False, nid
+
+    member, unready = leader(2), [False, True, True]
+    member.cluster, member.begin_transfer = 7, begin_transfer
+    member.is_unready = lambda nid: unready.pop()
+    monkeypatch.setattr("pyraft_fast.consensus.control.READY_SECONDS_MAX", 0)
+    with pytest.raises(TryAgain, match="node 2 is not ready"):
+        asyncio.run(Control(member).transfer("2"))
+    assert member.is_leader
+    monkeypatch.undo()
+    asyncio.run(Control(member).transfer("2"))
+    assert (member.leader_nid, unready) == ("2", [])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyraft_fast.core.messages import MessageKind
-from pyraft_fast.core.transfer import best_successor
+from pyraft_fast.core.transfer import best_successor, is_unready
 from pyraft_fast.core.work import Role
 from pyraft_fast.errors import MembershipError, TryAgain
 from tests.core.cluster import Cluster
@@ -183,3 +183,9 @@ def test_3_10_the_successor_goes_with_the_answer_that_completes_it() -> None:
     assert not to(obey(raft).send_now, "3", MessageKind.TIMEOUT_NOW)
     accept(raft, "3", 2)
     assert to(obey(raft).send_now, "3", MessageKind.TIMEOUT_NOW)
+
+
+def test_only_a_voter_that_has_said_so_is_unready() -> None:
+    raft = Cluster(4).elect("1").raft
+    raft.ready.update({"2": False, "3": True, "gone": False})
+    assert [nid for nid in ("", "1", "2", "3", "4", "gone") if is_unready(raft, nid)] == ["2"]
