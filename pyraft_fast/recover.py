@@ -151,6 +151,8 @@ def report(survivor: Survivor, addr: str) -> str:
 def _warnings(survivor: Survivor) -> list[str]:
     lines = [
         "- Writes that others acknowledged and this node never received are gone for good.",
+        "- Lock tokens and job ids from those writes will be issued again. To make them jump",
+        "  ahead, back up the recovered node and restore that backup before clients return.",
     ]
     if survivor.doubtful:
         lines += [
