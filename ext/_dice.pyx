@@ -1,8 +1,8 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
 """SplitMix64 (Steele, Lea and Flood, 2014): random numbers from 64 bits of state.
 
-Seeding costs nothing, so every command can have dice of its own, and the same seed gives the same
-numbers under every Python version and on every machine. It is not for secrets.
+Seeding is cheap, so every command can have its own generator. A seed gives the same numbers on
+every Python version and machine. Do not use it for secrets.
 """
 
 cimport cython

@@ -1,16 +1,16 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
-"""RESP, the protocol of Redis clients: bytes to commands and replies, values to bytes.
+"""RESP, the Redis protocol: parses commands and replies, and encodes values.
 
-Parsers are fed and then pulled: "not all there yet" is an empty list, which is something else
-than a nil. They remember how far they looked, so bytes that arrive one by one are not read twice,
-and what a peer announces takes no memory before it has arrived. The result does not depend on
-how the bytes were cut. Commands become lists of str: UTF-8, with every other byte kept as a
-lone surrogate, so that any bytes survive the way in and out.
+Feed a parser bytes, then take its results. An empty list means that more input is needed. Parsers
+remember their position, so no byte is scanned twice, and the result does not depend on how the
+input was split. Memory is allocated for bytes that arrive, never for an announced length. Commands
+become lists of str, decoded as UTF-8 with surrogateescape so that any bytes survive.
 
-They refuse to know what a command means, and hold no socket. After an error a parser stays in
-error, since nobody can tell where the next command begins.
+Parsers do no I/O and do not interpret commands. An error is permanent, because there is no way to
+find the start of the next command.
+
 Sources: https://redis.io/docs/latest/develop/reference/protocol-spec/ and the behaviour of
-redis-server, whose error texts are used.
+redis-server, whose error messages we use.
 """
 
 import json

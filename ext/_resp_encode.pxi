@@ -1,12 +1,12 @@
-# Values to bytes. Included by _resp.pyx.
+# Encodes values as RESP. Included by _resp.pyx.
 #
-# Types are compared exactly and the common ones come first; subclasses and registered types are
-# looked at last. A value is encoded whole or not at all: what fails half-way, in the code of a
-# user's own type or because it nests too deep, is taken back and answered with an error line. So is
-# a reply that gets too long, as soon as it does: a short command can ask for any amount.
+# Common types are checked first, by exact type. Subclasses and registered types come last. If
+# encoding fails halfway, in user code or from deep nesting, an error replaces the partial output.
+# The same happens as soon as a reply grows too long, since a short command can ask for any amount
+# of data.
 
 cdef enum:
-    OUT_FEW = 1024  # bytes that need no memory of their own
+    OUT_FEW = 1024  # output up to this size needs no allocation
 
 
 cdef struct Out:
@@ -15,9 +15,9 @@ cdef struct Out:
     Py_ssize_t room
     bint owned  # `data` is ours to free
     int proto
-    PyObject* source  # what has the name of the handler, NULL where nobody knows it
+    PyObject* source  # the object with the handler's name, or NULL if unknown
     Py_ssize_t most  # bytes in all
-    bint too_long  # there would have been more
+    bint too_long  # the output exceeded its limit
 
 
 cdef inline void start(
@@ -54,7 +54,7 @@ cdef char* grow(Out* out, Py_ssize_t size) except NULL:
 
 
 cdef str maker(Out* out):
-    """Who made the value, as errors say it."""
+    """Name the handler that returned the value, for error messages."""
     return "handler" if out.source == NULL else f"handler {(<object> out.source).name!r}"
 
 
@@ -147,7 +147,7 @@ cdef int put_int(Out* out, object number) except -1:
 
 @cython.binding(True)
 def float_digits(double number, /):
-    """The text of a float that clients get: 3, 0.1, 1734780000000000000, 1e+20, 1e-7, inf, nan."""
+    """Format a float for clients: 3, 0.1, 1734780000000000000, 1e+20, 1e-7, inf, nan."""
     cdef char text[FLOAT_TEXT_MAX]
     cdef int size = float_text(text, number)
     if size < 0:
@@ -193,7 +193,7 @@ cdef int put_list(Out* out, char lead, list items, int depth) except -1:
     go_deeper(depth)
     put_head(out, lead, count)
     for i in range(count):
-        if i >= PyList_GET_SIZE(items):  # code of a user's type may have run
+        if i >= PyList_GET_SIZE(items):  # user code may have shortened the list
             return changed()
         item = <object> PyList_GET_ITEM(items, i)  # held, since the list may lose it meanwhile
         put_value(out, item, depth + 1)
@@ -259,7 +259,7 @@ cdef int put_value(Out* out, object value, int depth) except -1:
 
 
 cdef int put_other(Out* out, object value, int depth) except -1:
-    """What has no fast way, from the most to the least particular."""
+    """Encode a type that has no fast path, trying the most specific forms first."""
     if isinstance(value, Exception):
         return put_error(out, value)
     if value is NIL_ARRAY:
@@ -336,7 +336,7 @@ cdef int put_json(Out* out, object value) except -1:
 
 
 cdef int put_whole(Out* out, object value) except -1:
-    """Encode a value; one that fails leaves an error line and nothing else."""
+    """Encode a value. On failure, write only an error line."""
     try:
         return put_value(out, value, 0)
     except Exception as error:
@@ -357,7 +357,7 @@ cdef int extend(bytearray target, const char* data, Py_ssize_t size) except -1:
 
 
 cdef int extend_bulk(bytearray target, const char* data, Py_ssize_t size) except -1:
-    """A string, written where it belongs at once."""
+    """Append a bulk string directly to the output."""
     cdef char head[24]
     head[0] = 36
     cdef Py_ssize_t lead = 1 + resp_put_number(head + 1, size)
@@ -376,11 +376,12 @@ cdef inline bint is_direct(Py_ssize_t size) noexcept:
 cpdef encode_into(bytearray out, object value, int proto=2, object source=None):
     """Append the reply for a value to `out`, in RESP `proto` (2 or 3).
 
-    None is nil, True OK, False 0; str and bytes are bulk strings; list-like, set-like and dict-like
-    values, exceptions and the types of `protocol.replies` have their own forms; an object with an
-    attribute `json` shows its public fields as JSON. Anything else, what fails while it is encoded,
-    and what is too long for a reply becomes an error line, which says the `name` of `source`, the
-    handler's row. Raises BufferError while somebody holds a view of `out`.
+    None becomes nil, True becomes OK, and False becomes 0. str and bytes become bulk strings.
+    Lists, sets, dicts, exceptions and the types in `protocol.replies` have their own forms. An
+    object with a `json` attribute is sent as JSON of its public fields.
+
+    A value that is unsupported, fails to encode or is too long becomes an error that names the
+    handler, `source.name`. Raises BufferError if a view of `out` exists.
     """
     cdef char few[OUT_FEW]
     cdef Out room
@@ -422,9 +423,9 @@ def encode(object value, int proto=2, object source=None):
 
 
 def encode_command(object words, /):
-    """A request: an array of bulk strings. Words are str, bytes-like, int or float.
+    """Encode a request as an array of bulk strings. Words are str, bytes-like, int or float.
 
-    Raises CommandError naming the first word that is of another type.
+    Raises CommandError, naming the first word of any other type.
     """
     cdef char few[OUT_FEW]
     cdef Out room
@@ -441,7 +442,7 @@ def encode_command(object words, /):
 
 
 cdef bytes float_word(object number):
-    """The shortest digits that read back the same: 3, 0.1, 1e+20, 1e-7, inf, -inf, nan."""
+    """The shortest text that round-trips: 3, 0.1, 1e+20, 1e-7, inf, -inf, nan."""
     cdef str text = float.__repr__(number)
     if text.endswith(".0"):
         text = text[:len(text) - 2]

@@ -1,19 +1,19 @@
-# Received bytes that are not parsed yet. Included by _resp.pyx.
+# The buffer for input that has not been parsed yet. Included by _resp.pyx.
 #
-# Bytes lie between `start` and `end` of one block of memory; _resp.pxd has all fields. Whoever
-# holds a view of a block keeps it alive; a block that somebody looks at is never moved or
-# shortened, a new one takes its place. Room grows by doubling and only for bytes that arrived, so
-# a peer pays for what it takes.
+# The input is between `start` and `end` in one block of memory; _resp.pxd lists the fields. A view
+# keeps its block alive. A block with views is never moved or shrunk, but replaced. The buffer grows
+# by doubling, and only for bytes that have arrived, so a peer cannot reserve memory by announcing a
+# length.
 
 cdef enum:
     ROOM_FIRST = 16384
-    ROOM_IDLE = 65536  # more than this is given back when all is parsed
-    WINDOW_MIN = 4096  # offered to a reader at least
-    LINE_BYTES_LEAST = 32  # no bound on lines is below this, so that any number fits
+    ROOM_IDLE = 65536  # a larger buffer is released once it is empty
+    WINDOW_MIN = 4096  # the least space offered for a read
+    LINE_BYTES_LEAST = 32  # the lowest limit on line length; any number fits
 
 
 cdef class _Block:
-    """Memory for received bytes; seen through the buffer protocol: its part from `free` on."""
+    """Memory for received bytes. The buffer protocol exposes the part from `free` on."""
 
     def __cinit__(self, Py_ssize_t room):
         self.data = <char*> PyMem_Malloc(room)
@@ -54,11 +54,11 @@ cdef class _Block:
 
 
 cdef class _Inbox:
-    """The bytes that arrived, and what both kinds of parsers do with them."""
+    """The input buffer and the code that both parsers share."""
 
     @property
     def pending(self):
-        """Bytes that arrived and are not parsed yet."""
+        """The number of bytes received but not yet parsed."""
         return self.end - self.start
 
     cpdef feed(self, data):
@@ -74,9 +74,9 @@ cdef class _Inbox:
             PyBuffer_Release(&view)
 
     def get_buffer(self, hint=-1, /):
-        """Writable room for the next read, at least 4 KiB (asyncio.BufferedProtocol).
+        """Return a buffer of at least 4 KiB for the next read (asyncio.BufferedProtocol).
 
-        Fill it from its beginning and call `buffer_updated`; it is void after that.
+        Fill it from the start and call `buffer_updated`. Do not use it after that.
         """
         cdef Py_ssize_t wanted = WINDOW_MIN
         if self.busy and self.start == self.end and self.room < ROOM_IDLE:
@@ -89,9 +89,9 @@ cdef class _Inbox:
         return self.window
 
     def buffer_updated(self, Py_ssize_t size, /):
-        """`size` bytes were written into what `get_buffer` returned last.
+        """Record that `size` bytes were written to the last buffer from `get_buffer`.
 
-        Raises ValueError when there was no room for as many.
+        Raises ValueError if that buffer was smaller.
         """
         if self.window is None or self.window_at != self.end:
             raise ValueError("no buffer was asked for since the last read")
@@ -112,7 +112,7 @@ cdef class _Inbox:
             raise MemoryError()
         if self.block is not None and self.start >= used and size <= self.room - used:
             self.window = None
-            if self.block.views == 0:  # at most as many bytes move as were parsed since
+            if self.block.views == 0:  # this moves no more bytes than were parsed
                 memmove(self.data, self.data + self.start, used)
                 self.start = 0
                 self.end = used
@@ -124,7 +124,7 @@ cdef class _Inbox:
             room *= 2
         self.window = None
         if used and self.block.views == 0:
-            self.block.grow(room)  # much of it moves without being copied
+            self.block.grow(room)  # large blocks can grow without copying
             self.data = self.block.data
             self.room = room
             return 0
@@ -146,7 +146,7 @@ cdef class _Inbox:
         return 0
 
     cdef void tidy(self) noexcept:
-        """Forget parsed bytes; give memory back when there are no others."""
+        """Drop parsed bytes, and release memory if the buffer is empty."""
         if self.start == self.end:
             self.start = self.end = 0
             if self.room > ROOM_IDLE:
@@ -156,12 +156,12 @@ cdef class _Inbox:
                 self.room = 0
 
     cdef int fail(self, str text) except -2:
-        """Remember the error; -1, so that parsers can return it."""
+        """Record the error, and return -1 for the parser to pass on."""
         self.failure = f"Protocol error: {text}"
         return -1
 
     cdef int read_length(self, str what, str too_big, long long* number) except -2:
-        """A byte, a number, CR LF: 1 read, 0 not all there, -1 failed (which names `what`)."""
+        """Read a type byte, number and CRLF: 1 done, 0 incomplete, -1 error (naming `what`)."""
         cdef const char* p = self.data + self.start
         cdef Py_ssize_t size = self.end - self.start
         cdef const char* stop = <const char*> memchr(p + self.scanned, 13, size - self.scanned)
@@ -189,7 +189,7 @@ cdef class _Inbox:
         return stop != NULL
 
     cdef list read_inline(self):
-        """The words of the line at `start`; None when it is not all there or failed."""
+        """Split the line at `start` into words. None if it is incomplete or invalid."""
         cdef Py_ssize_t length
         if self.read_line("too big inline request", &length) != 1:
             return None
@@ -215,7 +215,7 @@ cdef class _Inbox:
 
 
 cdef list split_words(const char* p, const char* end, char* room):
-    """Words of a line, quoted as redis-cli quotes; None where quotes are unbalanced."""
+    """Split a line using redis-cli's quoting rules. None if quotes are unbalanced."""
     cdef list words = []
     cdef Py_ssize_t size
     cdef int found

@@ -2,11 +2,11 @@
 
 cdef struct Frame:
     char kind  # the type byte of an array, set, push, map or attribute
-    Py_ssize_t left  # items it still lacks
+    Py_ssize_t left  # items still to be read
 
 
 cdef object frozen(object value):
-    """A value as a map key or set member: containers become ones that can be hashed."""
+    """Make a value hashable, for use as a map key or set member."""
     if type(value) is Map:
         return tuple([(key, frozen(item)) for key, item in value.items()])
     if isinstance(value, list):
@@ -16,25 +16,25 @@ cdef object frozen(object value):
 
 @cython.final
 cdef class ReplyParser(_Inbox):
-    """Replies of a server, from the bytes that arrive.
+    """Parses a server's replies incrementally.
 
-    Bulk strings come as bytes (with `text` as str, UTF-8 with surrogateescape), simple strings as
-    Status, verbatim ones as Verbatim, errors as ReplyError objects, nil as None, pushes as Push,
-    maps as Map, sets as set; containers inside a set or as a key become tuples
-    and frozensets. Attributes are
-    dropped. With `inline` a line that begins with no type byte is an inline request, a list of
-    str. `items_max` bounds the items of one container, NESTING_MAX how deep they go.
+    Bulk strings become bytes, or str if `text` is set (UTF-8 with surrogateescape). The other types
+    become Status, Verbatim, ReplyError, None, Push, Map and set. Containers used as keys or set
+    members become tuples and frozensets. Attributes are dropped.
+
+    With `inline`, a line without a type byte is parsed as an inline request, a list of str.
+    `items_max` limits the size of a container, and NESTING_MAX the depth.
     """
 
     cdef bint text
     cdef bint inline
     cdef Py_ssize_t bulk_bytes_max
     cdef Py_ssize_t items_max
-    cdef Py_ssize_t bulk  # bytes of the string being read, -1 before its head is read
+    cdef Py_ssize_t bulk  # length of the current string, or -1 before its header
     cdef char bulk_kind
     cdef int depth
     cdef Frame frames[NESTING_MAX]
-    cdef list items  # of each frame, a flat list
+    cdef list items  # a flat list for each frame
 
     def __cinit__(
         self,
@@ -56,10 +56,10 @@ cdef class ReplyParser(_Inbox):
         self.items = []
 
     def take(self, Py_ssize_t count_max=PY_SSIZE_T_MAX, /):
-        """At most `count_max` complete replies; empty when none is there.
+        """Return up to `count_max` complete replies, possibly none.
 
-        Raises ProtocolError at the first byte that cannot be right, after the replies before it
-        were handed out; and at every call from then on.
+        Replies before an invalid byte are still returned. After that, every call raises
+        ProtocolError.
         """
         cdef list replies = []
         self.enter()
@@ -75,7 +75,7 @@ cdef class ReplyParser(_Inbox):
         return replies
 
     cdef int read_value(self, list replies) except -2:
-        """Read one scalar or the head of a container: 1 read, 0 not all there, -1 failed."""
+        """Read a scalar or a container's header: 1 done, 0 incomplete, -1 error."""
         cdef char kind
         if self.bulk >= 0:
             return self.read_bulk(replies)
@@ -159,7 +159,7 @@ cdef class ReplyParser(_Inbox):
         return 1
 
     cdef int deliver(self, object value, list replies) except -1:
-        """Put a complete value where it belongs, and finish the containers it completes."""
+        """Add a value to its container or the results, and close any containers it completes."""
         if self.depth == 0:
             replies.append(value)
             return 0
@@ -208,7 +208,7 @@ cdef frozenset DOUBLE_LETTERS = frozenset("0123456789+-.eE")
 
 
 cdef object simple_value(char kind, str line):
-    """The value of a line behind its type byte. Raises ValueError when it is none."""
+    """Parse the line after a type byte. Raises ValueError if it is invalid."""
     cdef long long number = 0
     if kind == 43:  # '+'
         return Status(line)

@@ -3,10 +3,11 @@
 
 @cython.final
 cdef class Parser(_Inbox):
-    """Commands of one client, from the bytes that arrive.
+    """Parses one client's commands incrementally.
 
-    `bulk_bytes_max` bounds one word, `argc_max` the words of a command, `inline_bytes_max` a line
-    (an inline command or the head of an array or word), `command_bytes_max` all words together.
+    `bulk_bytes_max` limits the size of a word, `argc_max` the number of words, and
+    `command_bytes_max` their total size. `inline_bytes_max` limits an inline command or header
+    line.
     """
 
     def __cinit__(
@@ -26,10 +27,10 @@ cdef class Parser(_Inbox):
         self.bulk = -1
 
     cpdef list take(self, Py_ssize_t count_max=PY_SSIZE_T_MAX):
-        """At most `count_max` complete commands, each a list of str; empty when none is there.
+        """Return up to `count_max` complete commands, each a list of str, possibly none.
 
-        Raises ProtocolError, with the text redis-server uses, at the first byte that cannot be
-        right, after the commands before it were handed out; and at every call from then on.
+        Commands before an invalid byte are still returned. After that, every call raises
+        ProtocolError with redis-server's message.
         """
         cdef list commands = []
         cdef list command
@@ -50,7 +51,7 @@ cdef class Parser(_Inbox):
         return commands
 
     cdef list read_command(self):
-        """The next command; None when it is not all there or the parser failed."""
+        """Read the next command. None if it is incomplete or invalid."""
         cdef list words
         while self.words is None:
             if self.start == self.end:
@@ -68,7 +69,7 @@ cdef class Parser(_Inbox):
         return words
 
     cdef int begin_array(self) except -2:
-        """Read the head of an array; one without words is skipped."""
+        """Read an array's header. Empty arrays are skipped."""
         cdef long long count = 0
         cdef Py_ssize_t quick = 0
         cdef Py_ssize_t room
@@ -89,7 +90,7 @@ cdef class Parser(_Inbox):
         if count > self.argc_max:
             return self.fail("invalid multibulk length")
         if count > 0:
-            # Room for what may be there already, not for what is only announced.
+            # Allocate for the words that may have arrived, not for the announced count.
             room = (self.end - self.start) // 6 + 1
             self.words = resp_new_list(room if room < count else <Py_ssize_t> count)
             self.left = <Py_ssize_t> count
@@ -97,7 +98,7 @@ cdef class Parser(_Inbox):
         return 1
 
     cdef int begin_bulk(self, const char* p) except -2:
-        """Read the head of a word at `p` where the quick way did not; sets `bulk`."""
+        """The slow path for a word's header at `p`. Sets `bulk`."""
         cdef long long size = 0
         cdef int found
         self.start = p - self.data
@@ -116,7 +117,7 @@ cdef class Parser(_Inbox):
         return 1
 
     cdef int read_bulks(self) except -2:
-        """Read words until the command is complete: 1 complete, 0 not all there, -1 failed."""
+        """Read the command's remaining words: 1 done, 0 incomplete, -1 error."""
         cdef list words = self.words
         cdef const char* p = self.data + self.start
         cdef const char* end = self.data + self.end

@@ -1,4 +1,4 @@
-"""What compiled modules use of _digest without a detour through Python."""
+"""The C interface of _digest for other compiled modules."""
 
 cpdef object lying(data, key)
 cpdef bint asked(notes) except -1

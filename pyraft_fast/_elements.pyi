@@ -1,4 +1,4 @@
-"""Elements of large collections by place."""
+"""Access to the elements of large collections by position."""
 
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -1,4 +1,4 @@
-"""Lua 5.1 for scripts: one state, with bounds on its memory and steps, that calls our commands."""
+"""A Lua 5.1 state for scripts, with memory and step limits, that can call our commands."""
 
 from typing import Any, final
 

@@ -1,10 +1,10 @@
-"""What other compiled modules use of _resp without a detour through Python."""
+"""The C interface of _resp for other compiled modules."""
 
 cimport cython
 
 
 cdef class _Block:
-    """Memory for received bytes; seen through the buffer protocol: its part from `free` on."""
+    """Memory for received bytes. The buffer protocol exposes the part from `free` on."""
 
     cdef char* data
     cdef Py_ssize_t room
@@ -15,17 +15,17 @@ cdef class _Block:
 
 
 cdef class _Inbox:
-    """The bytes that arrived, and what both kinds of parsers do with them."""
+    """The input buffer and the code that both parsers share."""
 
     cdef _Block block
     cdef char* data  # of the block
     cdef Py_ssize_t room
     cdef Py_ssize_t start
     cdef Py_ssize_t end
-    cdef Py_ssize_t scanned  # bytes after `start` that hold no end of line
+    cdef Py_ssize_t scanned  # bytes after `start` already searched for a line end
     cdef object window  # the view handed out last
     cdef Py_ssize_t window_at
-    cdef bint busy  # the last read filled all the room there was
+    cdef bint busy  # the last read filled the buffer
     cdef bint parsing  # pointers into the block are in use
     cdef Py_ssize_t line_bytes_max
     cdef readonly str failure  # text of the error, once there is one
@@ -42,11 +42,11 @@ cdef class _Inbox:
 
 @cython.final
 cdef class Parser(_Inbox):
-    """Commands of one client, from the bytes that arrive."""
+    """Parses one client's commands incrementally."""
 
-    cdef list words  # of the command being read
-    cdef Py_ssize_t left  # words it still lacks
-    cdef Py_ssize_t bulk  # bytes of the word being read, -1 before its head is read
+    cdef list words  # the current command so far
+    cdef Py_ssize_t left  # words still to be read
+    cdef Py_ssize_t bulk  # length of the current word, or -1 before its header
     cdef Py_ssize_t taken  # bytes of the words announced so far
     cdef Py_ssize_t bulk_bytes_max
     cdef Py_ssize_t argc_max

@@ -1,4 +1,4 @@
-"""What compiled modules use of _system without a detour through Python."""
+"""The C interface of _system for other compiled modules."""
 
 cpdef long long monotonic_ns() noexcept
 cpdef long long tick_ns() noexcept

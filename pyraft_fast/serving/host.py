@@ -1,4 +1,4 @@
-"""What the engine needs of the node it serves, so that tests can hand it something smaller."""
+"""What the engine needs from its node. Tests implement it with something smaller."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Host(Protocol):
 
     @property
     def nid(self) -> str:
-        """The node's id, for names of threads and log lines."""
+        """The node's id, used in thread names and log lines."""
 
     @property
     def store(self) -> Store:

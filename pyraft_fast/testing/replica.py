@@ -1,8 +1,8 @@
-"""One node of a cluster that lives in a test: the parts of a real one, without port and process.
+"""One node of a test cluster, built from a real node's parts but without ports or processes.
 
-Commands go in at the front, writes into batches, reads wait for their round, callers wait until
-something is there: all as in `serving.process.service`. What is left out is what a test has no use
-for: connections, clocks that differ, and nodes of other versions.
+Commands take the same path as in `serving.process.service`: writes are batched, reads wait for a
+read index, and blocking calls wait for data. Connections, clock skew and nodes of other versions
+are left out.
 """
 
 from __future__ import annotations
@@ -39,50 +39,50 @@ from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, unpinned
 from pyraft_fast.worker.data.copies import copied
 from pyraft_fast.worker.worker import MergedWorker
 
-PORT: Final = 5010  # in the names of nodes; nobody listens there
+PORT: Final = 5010  # only for node addresses; nothing listens on it
 CLUSTER: Final = 1
 Function = Callable[..., Any]
 
 
 class Log(Protocol):
-    """What a replica needs of the cluster around it."""
+    """What a replica needs from its cluster."""
 
     @property
     def thread(self) -> int:
-        """In which thread commands run now."""
+        """The thread that is currently running commands."""
 
     def append(self, origin: int, start: int, batch: int, count: int, payload: bytes) -> None:
         """Put a batch into the log, if there is a majority."""
 
     def ask_index(self, replica: Replica, context: int) -> None:
-        """Let the reads of this round run when the replica has all that is committed now."""
+        """Release this round of reads once the replica has applied everything committed so far."""
 
     def submit(self, replica: Replica, call: Call) -> None:
-        """Run a command of the program as one that came to this replica."""
+        """Run a command as if it had been sent to this replica."""
 
     def wait_for(self, future: Future, seconds: float | None) -> None:
         """Let time pass until there is an answer."""
 
 
 class SameProgram(Versions):
-    """All replicas run this very program: the log means what its handler table says."""
+    """All replicas run the same program, so its handler table defines every command."""
 
     def look(self) -> None:
-        """Of Versions: there is nothing to find out about others."""
+        """Do nothing, because other replicas cannot have other versions."""
 
     def dispatch(self, offset: int, name: str, function: Function) -> Function:
-        """Of Versions."""
+        """See `Versions`."""
         return function
 
     def logged(self, offset: int, name: str, own: Function | None) -> Function | None:
-        """Of Versions."""
+        """See `Versions`."""
         if own is None or offset == SYSTEM_OFFSET or is_built_in(name.lower(), own):
             return super().logged(offset, name, own)
         return own
 
 
 class Reads(Rows):
-    """Rows whose reads tell, as writes do, what they have raised."""
+    """Rows that report exceptions from read handlers in the same way as those from writes."""
 
     history: History
 
@@ -101,21 +101,21 @@ class Reads(Rows):
 
 
 class Reply(Future):
-    """The answer to a command. Who waits for it lets time pass in the cluster, not outside."""
+    """The answer to a command. Waiting for it advances simulated time, not real time."""
 
     __slots__ = ("log",)
 
     log: Log
 
     def get(self, timeout: float | None = None) -> Any:
-        """Of Future."""
+        """See `Future`."""
         if not self.done():
             self.log.wait_for(self, timeout)
         return super().get(0)
 
 
 class Seat(Engine):
-    """Takes the place of the engine of a node: its commands go to the replica."""
+    """Replaces a node's engine, and passes its commands to the replica."""
 
     def __init__(self, replica: Replica) -> None:
         super().__init__(replica.node, replica.node.settings)
@@ -123,25 +123,25 @@ class Seat(Engine):
         self._service = replica  # type: ignore[assignment]  # as far as it is asked
 
     def in_loop(self) -> bool:
-        """Of Engine."""
+        """See `Engine`."""
         return self._replica.log.thread == threading.get_ident()
 
     @property
     def snapshot_index(self) -> int:
-        """Of Engine: snapshots are an affair of the test."""
+        """Always 0, because the test cluster manages snapshots itself."""
         return 0
 
     def facts(self) -> dict[str, Any]:
-        """Of Engine: without those of clients, files and the consensus process."""
+        """The node's facts, without those about clients, files and the consensus process."""
         known = gather(self._host, self.settings, None)
         state = LETTERS.get(self.role, "c")
         return {**known, "role": self.role, "state": state, "index": self.applied_index}
 
     def reset_stats(self) -> None:
-        """Of Engine."""
+        """See `Engine`."""
 
     def submit(self, words: Sequence[Any], offset: int = 0) -> Future:
-        """Of Engine."""
+        """See `Engine`."""
         if self._replica.handling and self.in_loop():
             return super().submit(words, offset)
         reply = Reply(words, offset)
@@ -154,19 +154,20 @@ class Seat(Engine):
 
 
 class Unsynced(OsDisk):
-    """No power is lost in a test, so nothing waits for the disk."""
+    """A disk that skips syncing, because tests never lose power."""
 
     def fdatasync(self, fd: int) -> None:
-        """Of Disk."""
+        """See `Disk`."""
 
     def fsync_dir(self, folder: str) -> None:
-        """Of Disk."""
+        """See `Disk`."""
 
 
 class Replica:
-    """One node: `number` is its id, `where` stands for it in texts.
+    """One node. `number` is its id, and `where` names it in messages.
 
-    It begins behind the first `done` commands of the history. Without a `start` it takes none.
+    It starts after the first `done` commands of the history. Without `start`, it accepts no
+    commands of its own.
     """
 
     def __init__(
@@ -204,50 +205,50 @@ class Replica:
             self.proposer.new_session(start, self)
             self.serve(True)
 
-    # Of ProposalSink and ReadSink
+    # ProposalSink and ReadSink
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
-        """Of ProposalSink."""
+        """See `ProposalSink`."""
         self.log.append(self.number, start, batch, count, payload)
         return False
 
     def add(self, count: int, payload: bytes) -> bool:
-        """Of ProposalSink."""
+        """See `ProposalSink`."""
         return False
 
     def is_behind(self) -> bool:
-        """Of ProposalSink."""
+        """See `ProposalSink`."""
         return False
 
     def read(self, context: int, by_lease: bool) -> None:
-        """Of ReadSink."""
+        """See `ReadSink`."""
         self.log.ask_index(self, context)
 
     def lease(self) -> tuple[int, int] | None:
-        """Of ReadSink."""
+        """See `ReadSink`."""
         return None
 
-    # Of Service, for the engine
+    # The part of Service that the engine uses
 
     @property
     def handling(self) -> bool:
-        """Whether a handler runs now."""
+        """Whether a handler is running."""
         return self.applier.applying or self.front.reader.alone or self.front.reader.reading
 
     def call(self, call: Call) -> None:
-        """A command that a handler sends."""
+        """Submit a command on behalf of a handler."""
         self.front.calls.submit(call)
 
     # The log
 
     def serve(self, serving: bool) -> None:
-        """There is a leader that this replica reaches, or no longer."""
+        """Set whether this replica can reach a leader."""
         self.role = self.role._replace(serving=serving)
         self.proposer.set_serving(serving)
         self.read_queue.set_serving(serving)
 
     def take(self, record: bytes) -> None:
-        """The next entry of the log."""
+        """Apply the next log entry."""
         if header(record).index <= self.applier.index:
             return
         self.waits.look()
@@ -258,14 +259,14 @@ class Replica:
         self.waits.touched(hits)
 
     def settle(self) -> None:
-        """Give out what was answered."""
+        """Deliver the answers that are ready."""
         dirty = self.dirty[:]
         self.dirty.clear()
         for origin in dirty:
             origin.settle()
 
     def _arm(self) -> None:
-        """Somebody waits: look for what is overdue from now on."""
+        """Start checking for timeouts, now that a caller is waiting."""
         if not self._is_armed:
             self._is_armed = True
             self._loop.call_later(SWEEP_SECONDS, self._sweep)
@@ -281,7 +282,7 @@ class Replica:
     # Snapshots
 
     def write(self, path: str) -> None:
-        """Write a snapshot of the data as they are."""
+        """Write a snapshot of the current data."""
         store = self.node.store
         write_snapshot(path, self.applier.meta(CLUSTER), store.dump_items(), Unsynced())
 
@@ -291,7 +292,7 @@ class Replica:
             continue
 
     def stop(self) -> None:
-        """It is gone, with all that waited for it."""
+        """Stop the replica, and fail all pending calls."""
         error = ClusterDown(f"node {self.number} was restarted")
         self.waits.end_all(error)
         self.proposer.drop_session(error)

@@ -1,13 +1,11 @@
-"""Whether two handlers have the same code: a number made of what their program says.
+"""Computes a fingerprint of a handler's code, so that nodes can tell whether theirs match.
 
-What counts is the function's own syntax tree, and those of the functions, classes and literal
-constants of the same program that it names, as deep as that goes. Comments, docstrings, layout and
-the names of functions do not count, nor does the version of Python. A constant that is not written
-down as a literal (`PORT = int(environ["PORT"])`) does not count either: it may rightly differ
-between nodes.
+The fingerprint covers the function's syntax tree and, recursively, the functions, classes and
+literal constants that it uses from the same program. It ignores comments, docstrings, layout,
+function names and the Python version. It also ignores computed constants such as `PORT =
+int(environ["PORT"])`, which may legitimately differ between nodes.
 
-It reads the program's source as it was when this process first looked. Where there is none the
-number is 0: nobody can tell.
+Each source file is read once per process. Without source, the fingerprint is 0, meaning unknown.
 """
 
 from __future__ import annotations
@@ -22,7 +20,7 @@ from functools import lru_cache, partial
 from types import FunctionType, ModuleType
 from typing import Any, Final
 
-DEFINITIONS_MAX: Final = 500  # that one handler is followed to
+DEFINITIONS_MAX: Final = 500  # how many definitions we follow from one handler
 _OTHERS: Final = tuple(
     path for name in ("stdlib", "platstdlib", "purelib", "platlib")
     if (path := sysconfig.get_paths().get(name))
@@ -35,7 +33,7 @@ _LITERALS: Final = (
 
 
 def fingerprint(function: Callable[..., Any]) -> int:
-    """A number from 1 on for the code of `function`; 0 where nobody can tell."""
+    """Return a positive fingerprint of `function`, or 0 if its source is unavailable."""
     found = _plain(function)
     if not found:
         return 0
@@ -60,7 +58,7 @@ def fingerprint(function: Callable[..., Any]) -> int:
 
 
 def _plain(function: Any) -> list[Any]:
-    """The functions in what can be called: without partials, bound methods and wrappers."""
+    """Unwrap partials, bound methods and decorators to find the underlying functions."""
     if isinstance(function, partial):
         return _plain(function.func)
     function = getattr(function, "__func__", function)
@@ -100,7 +98,7 @@ def is_program(module: str, home: str) -> bool:
 
 @lru_cache(maxsize=256)
 def module_tree(module: str) -> ast.Module | None:
-    """The syntax tree of a module's source, read once: its file may be replaced meanwhile."""
+    """Parse a module's source. It is read only once, because a deployment may replace the file."""
     home = sys.modules.get(module)
     try:
         return None if home is None else ast.parse(inspect.getsource(home))
@@ -130,13 +128,13 @@ def _tree_of(value: Any) -> ast.AST | None:
 
 
 def first_line(node: Any) -> int:
-    """Where a definition begins for Python: with its decorators."""
+    """The first line of a definition, including its decorators."""
     decorators = getattr(node, "decorator_list", [])
     return int(min([node.lineno, *(one.lineno for one in decorators)]))
 
 
 def _words(node: Any) -> Iterator[str]:
-    """A tree as words that no version of Python spells differently."""
+    """Serialize a syntax tree in a form that is the same in every Python version."""
     if isinstance(node, ast.AST):
         yield type(node).__name__
         for name, value in ast.iter_fields(node):
@@ -165,7 +163,7 @@ def _without_docstring(body: list[ast.AST]) -> list[ast.AST]:
 
 
 def _named(value: Any, tree: ast.AST) -> Iterator[Any]:
-    """What a definition names: functions and classes, and the trees of literal constants."""
+    """Find the functions, classes and literal constants that a definition refers to."""
     known = getattr(value, "__globals__", None) or vars(sys.modules[value.__module__])
     constants = _constants(value.__module__)
     for node in ast.walk(tree):
@@ -188,7 +186,7 @@ def _has_source(module: ModuleType) -> bool:
 
 @lru_cache(maxsize=256)
 def _constants(module: str) -> dict[str, ast.AST]:
-    """The literals that a module gives names to at its top level."""
+    """Find a module's top-level literal constants."""
     tree = module_tree(module)
     found: dict[str, ast.AST] = {}
     for node in () if tree is None else tree.body:

@@ -1,16 +1,15 @@
-"""Versions of a program's own write commands: what a handler says of them.
+"""The `@version` decorator for a program's own write commands.
 
-As long as all nodes run the same code nobody needs this. A handler whose meaning changes states a
-version, and keeps the function of the one before for a while; so a cluster is upgraded node by node
-without a moment in which the command is refused:
+Use it when a handler's behaviour changes. Declare the new version and keep the old function for a
+while, so that the command stays available during a rolling upgrade:
 
-    def price(node, words): ...                       # version 1, as nothing is said
+    def price(node, words): ...                       # version 1 by default
 
     @version(2, earlier={1: price_1})                 # in the next release of the program
     def price(node, words): ...
 
-Until all nodes have version 2 they all run version 1. `price_1` may go when no log holds such an
-entry any more: INFO shows what is still needed (`raft_versions_needed`).
+All nodes run version 1 until all of them have version 2. You can delete `price_1` once no log has
+an entry for it. `raft_versions_needed` in INFO lists the versions that are still needed.
 """
 
 from __future__ import annotations
@@ -27,9 +26,9 @@ HandlerT = TypeVar("HandlerT", bound=Own)
 def version(
     number: int, earlier: Mapping[int, Own] | None = None
 ) -> Callable[[HandlerT], HandlerT]:
-    """State the version of the write handler below it; `earlier` has functions of older ones.
+    """Declare a write handler's version. `earlier` maps older versions to their functions.
 
-    Raises TypeError for what is no version.
+    Raises TypeError for an invalid version.
     """
     functions = dict(earlier or {})
     if type(number) is not int or number < 1:
@@ -49,5 +48,5 @@ def version(
 
 
 def stated_of(function: Callable[..., Any]) -> Stated | None:
-    """What was said by `version` of this very function."""
+    """Return what `@version` declared for this exact function."""
     return marks_of(function).stated

@@ -1,4 +1,4 @@
-"""Files that rot while a node is down, as faults: it must notice, and the cluster must not care."""
+"""Faults that corrupt a stopped node's files. It must notice, and the cluster must carry on."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.process.scene import Scene, by_name
 
 
 def flip_bit(scene: Scene, path: Path) -> None:
-    """Change one bit of a byte that is not zero: zeros may be padding, which nobody reads."""
+    """Flip one bit in a nonzero byte. Zeros may be padding that is never read."""
     data = bytearray(path.read_bytes())
     used = len(data.rstrip(b"\0"))
     place = scene.dice.randrange(used)
@@ -22,7 +22,7 @@ def flip_bit(scene: Scene, path: Path) -> None:
 
 
 def _ended(scene: Scene) -> Node:
-    """A follower that has ended, in order or not."""
+    """Stop a follower, cleanly or not, and return it."""
     node = scene.follower()
     eventually(lambda: list(node.folder.glob("*.dat")) and node.answers(), what="a snapshot")
     if scene.dice.random() < 0.5:
@@ -33,7 +33,7 @@ def _ended(scene: Scene) -> Node:
 
 
 def bit_flip_in_log(scene: Scene) -> None:
-    """The node names the file and does not start; without its files it starts over."""
+    """The node must name the file and refuse to start. With an empty folder, it rejoins."""
     node = _ended(scene)
     path = max(node.folder.glob("*.log"), key=lambda path: path.name)
     flip_bit(scene, path)
@@ -47,7 +47,7 @@ def bit_flip_in_log(scene: Scene) -> None:
 
 
 def bit_flip_in_snapshot(scene: Scene) -> None:
-    """The node names the file; it goes on from an older one where the log reaches back so far."""
+    """The node must name the file, and use an older snapshot if the log reaches back that far."""
     node = _ended(scene)
     path = max(node.folder.glob("*.dat"), key=lambda path: int(path.stem.split("_")[-1]))
     flip_bit(scene, path)

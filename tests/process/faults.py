@@ -1,4 +1,4 @@
-"""What is done to real processes while clients write: one function a fault, as `scene.Fault`."""
+"""Faults for real processes under client load. Each is a function of type `scene.Fault`."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ import redis
 from tests.process.cluster import WAIT_SECONDS, Node, alive, children_of, eventually, moment
 from tests.process.scene import Scene, by_name
 
-LOG_KEPT_ENTRIES: Final = 1100  # more than a node keeps of its log behind a snapshot
-DISK_FULL_AT: Final = 4096  # bytes of a file
-TAKEN_IN: Final = " taken in by cluster "  # in the line a new member writes
-INSTALLED: Final = " received from "  # in the line a node writes for a snapshot from another
+LOG_KEPT_ENTRIES: Final = 1100  # more entries than a node keeps after a snapshot
+DISK_FULL_AT: Final = 4096  # file size in bytes
+TAKEN_IN: Final = " taken in by cluster "  # logged by a new member
+INSTALLED: Final = " received from "  # logged by a node that receives a snapshot
 
 
 @contextlib.contextmanager
 def stopped(*pids: int) -> Iterator[None]:
-    """SIGSTOP now, SIGCONT at the end."""
+    """Send SIGSTOP on entering the block, and SIGCONT on leaving it."""
     for pid in pids:
         os.kill(pid, signal.SIGSTOP)
     try:
@@ -42,7 +42,7 @@ def _kill_consensus(scene: Scene, node: Node) -> None:
 
 
 def _kill_serving(scene: Scene, node: Node) -> None:
-    """Only the serving process; the other has to notice by itself."""
+    """Kill only the serving process. The consensus process must notice by itself."""
     child = eventually(node.consensus_pid)
     assert node.process is not None
     moment(scene.dice)
@@ -69,7 +69,7 @@ def kill_follower(scene: Scene) -> None:
 
 
 def kill_two(scene: Scene) -> None:
-    """One after the other; then there is no majority until they are back."""
+    """Kill two nodes in turn, which leaves no majority until they return."""
     pair = scene.dice.sample(scene.cluster.nodes, 2)
     for node in pair:
         moment(scene.dice)
@@ -138,7 +138,7 @@ def stop_follower(scene: Scene) -> None:
 
 
 def stop_followers(scene: Scene) -> None:
-    """Both of them: nothing can be committed until they are back."""
+    """Pause both followers, so that nothing commits until they resume."""
     leader = scene.leader()
     pids = [eventually(n.consensus_pid) for n in scene.cluster.nodes if n is not leader]
     with stopped(*pids):
@@ -148,14 +148,14 @@ def stop_followers(scene: Scene) -> None:
 def restart_each(scene: Scene) -> None:
     """A rolling restart, as for an upgrade."""
     for node in scene.dice.sample(scene.cluster.nodes, len(scene.cluster.nodes)):
-        eventually(node.answers)  # before, it may not have heard of signals yet
+        eventually(node.answers)  # until then, it may have no signal handlers
         assert node.stop() == 0, node.text()
         node.start()
         eventually(lambda n=node: n.client().get("x") is None)
 
 
 def wipe_follower(scene: Scene) -> None:
-    """A follower loses its files and starts over: no voter at first, one again when caught up."""
+    """A follower loses its files, rejoins as a learner, and votes again once it has caught up."""
     node = scene.follower()
     writers = [pid for pid in children_of(node.pid) if pid != node.consensus_pid()]
     node.kill()
@@ -164,7 +164,7 @@ def wipe_follower(scene: Scene) -> None:
 
 
 def start_over(scene: Scene, node: Node) -> None:
-    """Empty the folder of a node that has ended, start it, and see it vote again."""
+    """Empty a stopped node's folder, start it, and wait until it is a voter again."""
     shutil.rmtree(node.folder)
     node.folder.mkdir()
     begun = node.text().count(TAKEN_IN)
@@ -174,7 +174,7 @@ def start_over(scene: Scene, node: Node) -> None:
 
 
 def move_leadership(scene: Scene) -> None:
-    """A few times, by command."""
+    """Transfer leadership a few times."""
     for _ in range(3):
         leader, heir = scene.leader(), scene.follower()
         with leader.client() as client, contextlib.suppress(redis.RedisError):
@@ -183,7 +183,7 @@ def move_leadership(scene: Scene) -> None:
 
 
 def _fill_disk(scene: Scene, node: Node) -> None:
-    """The consensus process may write no further into its log: the node stops and says why."""
+    """Limit the consensus process's file size. The node must stop and say why."""
     said = len(node.text())
     child = eventually(node.consensus_pid)
     resource.prlimit(child, resource.RLIMIT_FSIZE, (DISK_FULL_AT, resource.RLIM_INFINITY))
@@ -205,7 +205,7 @@ def fill_disk_of_follower(scene: Scene) -> None:
 
 
 def lag_behind_log(scene: Scene) -> None:
-    """A follower is away until the others have forgotten what it lacks: it needs a snapshot."""
+    """Keep a follower away until the others have compacted their logs, so it needs a snapshot."""
     node = scene.follower()
     eventually(node.answers)
     node.kill()
@@ -213,7 +213,7 @@ def lag_behind_log(scene: Scene) -> None:
     end = max(eventually(lambda o=other: int(o.info()["raft_applied_index"])) for other in others)
 
     def forgotten() -> bool:
-        """Whether it is. Clients that think would take long for so many entries: here are more."""
+        """Whether the logs are compacted. Adds entries, since the clients alone are too slow."""
         with others[0].client() as client:
             for _ in range(LOG_KEPT_ENTRIES // 10):
                 client.set("filler", "")

@@ -1,4 +1,4 @@
-"""Nodes that come and go under load, as faults, and orderly restarts of all."""
+"""Faults that add and remove members under load, or restart the whole cluster cleanly."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.process.scene import Scene, by_name
 
 
 def _remove(scene: Scene, node: Node) -> None:
-    """Ask until it is done; an answer may be lost, and the leader may change."""
+    """Retry the removal until it is done, since replies may be lost and the leader may change."""
 
     def gone() -> bool:
         other = scene.dice.choice([other for other in scene.cluster.nodes if other is not node])
@@ -28,7 +28,7 @@ def _remove(scene: Scene, node: Node) -> None:
 
 
 def add_and_remove(scene: Scene) -> None:
-    """A node joins, is given leadership or not, and leaves again."""
+    """A node joins, sometimes becomes the leader, and leaves again."""
     count = len(scene.cluster.nodes)
     node = scene.rig.add()
     scene.voters(count + 1)
@@ -53,14 +53,14 @@ def replace_leader(scene: Scene) -> None:
 
 
 def restart_all(scene: Scene) -> None:
-    """SIGTERM for all at once."""
+    """Send SIGTERM to all nodes at once, then restart them."""
     for node in scene.cluster.nodes:
         eventually(node.answers)
     for node in scene.cluster.nodes:
         node.send(signal.SIGTERM)
     for node in scene.cluster.nodes:
         assert node.process is not None
-        status = node.process.wait(WAIT_SECONDS)  # no second signal: it would end what is ending
+        status = node.process.wait(WAIT_SECONDS)  # a second signal would abort the shutdown
         assert status == 0, f"{status}: {node.text()}"
     for node in scene.cluster.nodes:
         node.start()

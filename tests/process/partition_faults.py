@@ -1,7 +1,7 @@
-"""Partitions, as faults: what they cut, and what must hold while they last.
+"""Network partitions, and the checks that must hold while they last.
 
-Everywhere: the side with a majority goes on, the other refuses in time and in so many words, and
-what a client was told is judged with everything else.
+The majority side must keep serving. The other side must refuse commands promptly, with a clear
+error. Every reply goes into the history that is checked at the end.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from tests.process.partition import Way, both, isolate
 from tests.process.scene import ANSWER_SECONDS_MAX, Scene, by_name
 
 FLAP_SECONDS: Final = (0.05, 0.3)
-BACK_SECONDS: Final = 10.0  # writes must be acknowledged again, where a majority is connected
+BACK_SECONDS: Final = 10.0  # a connected majority must acknowledge writes within this time
 
 
 @contextlib.contextmanager
 def cut(scene: Scene, ways: Iterable[Way]) -> Iterator[None]:
-    """These ways swallow what is sent, until the end of the block."""
+    """Drop all traffic on these routes until the block exits."""
     scene.network.cut(ways)
     try:
         yield
@@ -40,7 +40,7 @@ def names(scene: Scene) -> list[str]:
 
 
 def others(scene: Scene, *ones: Node) -> list[Node]:
-    """The nodes that are none of these."""
+    """All nodes except the given ones."""
     return [node for node in scene.cluster.nodes if node not in ones]
 
 
@@ -50,7 +50,7 @@ def term(node: Node) -> int:
 
 
 def refusal(node: Node, words: Sequence[str]) -> None:
-    """See a command refused in time; AssertionError when it is answered, or only late."""
+    """Assert that a command is refused, and promptly."""
     began = time.monotonic()
     with node.client() as client:
         try:
@@ -65,7 +65,7 @@ def refusal(node: Node, words: Sequence[str]) -> None:
 
 
 def refuses(nodes: Sequence[Node]) -> None:
-    """Nodes without a majority take no write and answer no linearizable read."""
+    """Assert that nodes without a majority refuse writes and linearizable reads."""
     asked = [
         (node, words) for node in nodes for words in (("SET", "alone", node.nid), ("GET", "alone"))
     ]
@@ -74,7 +74,7 @@ def refuses(nodes: Sequence[Node]) -> None:
 
 
 def cut_leader(scene: Scene) -> None:
-    """The leader is alone: the others have a new one soon, and it serves nobody meanwhile."""
+    """Isolate the leader. It must stop serving, and the others must soon elect a new one."""
     leader = scene.leader()
     with cut(scene, isolate(leader.nid, names(scene))):
         scene.progress(seconds=BACK_SECONDS)
@@ -83,7 +83,7 @@ def cut_leader(scene: Scene) -> None:
 
 
 def cut_follower(scene: Scene) -> None:
-    """A follower is alone. When it returns it must not depose the leader: that is PreVote."""
+    """Isolate a follower. PreVote must keep it from deposing the leader when it returns."""
     node = scene.follower()
     with cut(scene, isolate(node.nid, names(scene))):
         alone = term(node)
@@ -110,7 +110,7 @@ def _leader_among(nodes: Iterable[Node]) -> Node | None:
 
 
 def cut_minority(scene: Scene) -> None:
-    """As many nodes as can be missed, with the leader or without, see only each other."""
+    """Cut off the largest possible minority, which may include the leader."""
     nodes = scene.cluster.nodes
     size = (len(nodes) - 1) // 2
     few = [node.nid for node in scene.dice.sample(nodes, size)]
@@ -121,7 +121,7 @@ def cut_minority(scene: Scene) -> None:
 
 
 def cut_everybody(scene: Scene) -> None:
-    """Nobody sees anybody: nothing can be written or read anywhere."""
+    """Isolate every node, so that none can serve reads or writes."""
     ways = [way for nid in names(scene) for way in isolate(nid, names(scene))]
     with cut(scene, ways):
         eventually(lambda: _leader_among(scene.cluster.nodes) is None, here(BACK_SECONDS))
@@ -130,7 +130,7 @@ def cut_everybody(scene: Scene) -> None:
 
 
 def leader_hears_nobody(scene: Scene) -> None:
-    """Its heartbeats still arrive, but no answer does: it must step down by itself."""
+    """The leader's heartbeats arrive, but the replies do not. It must step down by itself."""
     leader = scene.leader()
     with cut(scene, [(node.nid, leader.nid) for node in others(scene, leader)]):
         scene.progress(seconds=BACK_SECONDS)
@@ -145,7 +145,7 @@ def nobody_hears_leader(scene: Scene) -> None:
 
 
 def follower_hears_nobody(scene: Scene) -> None:
-    """It asks for votes again and again; the others have a leader and refuse."""
+    """A follower hears nothing and keeps asking for votes. The others must refuse."""
     node = scene.follower()
     with cut(scene, [(other.nid, node.nid) for other in others(scene, node)]):
         scene.progress(seconds=BACK_SECONDS)
@@ -160,7 +160,7 @@ def nobody_hears_follower(scene: Scene) -> None:
 
 
 def bridge(scene: Scene) -> None:
-    """Two sides that see only one common node; the leader may be any of them."""
+    """Split the cluster into two sides that share one node. The leader may be anywhere."""
     nodes = scene.dice.sample(names(scene), len(names(scene)))
     half = len(nodes) // 2
     with cut(scene, both(nodes[:half], nodes[half + 1 :])):
@@ -169,7 +169,7 @@ def bridge(scene: Scene) -> None:
 
 
 def bridge_around_leader(scene: Scene) -> None:
-    """The leader loses sight of a follower that another follower still sees."""
+    """Cut the leader off from one follower, which another follower can still reach."""
     leader, node = scene.leader(), scene.follower()
     with cut(scene, both([leader.nid], [node.nid])):
         scene.progress(seconds=BACK_SECONDS)
@@ -177,7 +177,7 @@ def bridge_around_leader(scene: Scene) -> None:
 
 
 def flapping(scene: Scene) -> None:
-    """Other ways are cut every moment."""
+    """Keep changing which routes are cut."""
     everywhere = list(itertools.permutations(names(scene), 2))
     until = time.monotonic() + 2 * scene.dice.uniform(*scene.stall_seconds)
     while time.monotonic() < until:
@@ -188,7 +188,7 @@ def flapping(scene: Scene) -> None:
 
 
 def delay_leader(scene: Scene) -> None:
-    """What the leader says, or is told, arrives after its time is over."""
+    """Delay messages from or to the leader until its term is over."""
     leader = scene.leader()
     ways = isolate(leader.nid, names(scene))
     said = [way for way in ways if way[0] == leader.nid]
@@ -201,7 +201,7 @@ def delay_leader(scene: Scene) -> None:
 
 
 def restart_while_cut(scene: Scene) -> None:
-    """A node is killed and started again while it sees nobody."""
+    """Kill and restart a node while it is isolated."""
     node = scene.dice.choice(scene.cluster.nodes)
     with cut(scene, isolate(node.nid, names(scene))):
         scene.progress(seconds=BACK_SECONDS)

@@ -1,4 +1,4 @@
-"""Disks that fail or are slow, and clocks that jump, as faults."""
+"""Faults for failing disks, slow disks and clock jumps."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ CUT_OFF: Final = "written but never synced"
 JUMP_SECONDS: Final = 3600
 TTL_MS: Final = 1500
 LONG_TTL_MS: Final = 60_000
-LATE_SECONDS: Final = 15.0  # for a busy machine: a key that stays would stay for an hour
+LATE_SECONDS: Final = 15.0  # slack for a busy machine; a wrong expiry would be an hour late
 SLOW_SYNC_MS: Final = 150
 
 
 def _stops(scene: Scene, node: Node, knob: Knob, value: int, reason: str) -> None:
-    """With that fault a node stops and says why, in one line; the others go on."""
+    """Assert that the fault stops a node with a one-line reason, while the others carry on."""
     said = len(node.text())
     scene.rig.shim(node).set(knob, value)
     assert node.process is not None
@@ -32,7 +32,7 @@ def _stops(scene: Scene, node: Node, knob: Knob, value: int, reason: str) -> Non
 
 
 def _full(scene: Scene, node: Node) -> None:
-    """Every write fails: the node stops, cannot start, and can when there is room again."""
+    """Every write fails. The node stops, and cannot start until there is space again."""
     _stops(scene, node, Knob.WRITE_ERRNO, errno.ENOSPC, "No space left on device")
     node.start()
     assert node.process is not None
@@ -51,7 +51,7 @@ def full_disk_of_follower(scene: Scene) -> None:
 
 
 def no_room_to_grow(scene: Scene) -> None:
-    """Files cannot grow: what is in the log's ready file goes on, snapshots wait, nobody stops."""
+    """Files cannot grow. The preallocated log still works, snapshots wait, and no node stops."""
     node = scene.dice.choice(scene.cluster.nodes)
     eventually(node.answers)
     said = len(node.text())
@@ -66,7 +66,7 @@ def no_room_to_grow(scene: Scene) -> None:
     shim.heal()
     assert node.process is not None
     assert node.process.poll() is None, node.text()
-    assert node.stop() == 0, node.text()  # it would try again after a minute only
+    assert node.stop() == 0, node.text()  # it would not retry for a minute
     node.start()
 
 
@@ -85,7 +85,7 @@ def failing_sync_of_follower(scene: Scene) -> None:
 
 
 def _slow(scene: Scene, nodes: list[Node], which: str) -> None:
-    """Slow syncs may cost speed, but no election."""
+    """Slow syncs may reduce throughput, but must not cause an election."""
     leader = scene.leader()
     before = eventually(leader.info)["raft_term"]
     usual = scene.writes_a_second()
@@ -113,9 +113,9 @@ def slow_disks(scene: Scene) -> None:
 
 
 def torn_write(scene: Scene) -> None:
-    """The consensus process dies in the middle of a write to its log; its next self cuts the end.
+    """The consensus process dies during a log write, and truncates the torn record on restart.
 
-    Sometimes kill -9 takes the other process along.
+    Sometimes the serving process is killed too.
     """
     node = scene.dice.choice(scene.cluster.nodes)
     child = eventually(node.consensus_pid)
@@ -136,7 +136,7 @@ def torn_write(scene: Scene) -> None:
 
 
 def _expires(scene: Scene, node: Node, offset_seconds: int) -> None:
-    """One wrong clock changes nothing: keys live as long as given, or until their date."""
+    """Assert that keys expire on time even though one node's clock is wrong."""
     key, dated = f"ttl:{scene.dice.random()}", f"date:{scene.dice.random()}"
     with scene.leader().client() as client:
         client.set(key, "value", px=TTL_MS)
@@ -174,7 +174,7 @@ def leaders_clock_set_forward(scene: Scene) -> None:
 
 
 def followers_clock_jumps(scene: Scene) -> None:
-    """The clock of a node that does not lead decides nothing."""
+    """A jump in a follower's clock must have no effect."""
     leader, node = scene.leader(), scene.follower()
     term = eventually(leader.info)["raft_term"]
     key = f"ttl:{scene.dice.random()}"

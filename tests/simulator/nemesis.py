@@ -1,4 +1,4 @@
-"""Who makes things go wrong, and at the end puts everything right again."""
+"""Injects random faults into a simulation, and heals them all at the end."""
 
 from __future__ import annotations
 
@@ -46,14 +46,14 @@ FAULTS = {
     "stopped in order": 2,
     "another program": 3,
 }
-ARMED = ("crash point", "full disk", "failed sync", "short writes")  # the disk counts what strikes
-RARE = ("create", "rename", "unlink", "sync folder")  # what a node does to its disk now and then
+ARMED = ("crash point", "full disk", "failed sync", "short writes")  # counted when they trigger
+RARE = ("create", "rename", "unlink", "sync folder")  # infrequent disk operations
 MACHINES_MAX = 7
-BEHIND_SECONDS = 0.4  # that a node stands still until it needs a snapshot
+BEHIND_SECONDS = 0.4  # how long to pause a node so that it needs a snapshot
 
 
 class Nemesis:
-    """Draws faults and restarts what ended."""
+    """Picks faults at random, and restarts nodes that have stopped."""
 
     def __init__(self, simulation: Simulation) -> None:
         self.simulation = simulation
@@ -77,7 +77,7 @@ class Nemesis:
         self._later()
         self.operator.settle_members()
         if any(machine.is_of_the_past for machine in self.operator.machines()):
-            return  # whoever remembers better must be there until it is found out
+            return  # nodes with newer state must stay up until this is detected
         weights = self.simulation.shape.weights
         if not any(weights.values()):
             return
@@ -93,7 +93,7 @@ class Nemesis:
         return self.random.choice(ups) if ups else None
 
     def _running(self) -> Machine | None:
-        """A node with a core, the leader more often than others."""
+        """Pick a running node, with a bias towards the leader."""
         ups = [machine for machine in self.operator.machines() if machine.raft is not None]
         leader = self.simulation.leader()
         if leader is not None and self.random.random() < 0.3:
@@ -135,9 +135,9 @@ class Nemesis:
         return True
 
     def leave_behind(self) -> None:
-        """Let a node stand still until the logs of the others begin behind its own.
+        """Pause a node until the others have compacted the entries it needs.
 
-        It goes on with their data, and so must those who wait or listen there.
+        It then installs a snapshot, which its blocked clients and subscribers must survive.
         """
         machines = self.operator.machines()
         if len(machines) < 3:
@@ -251,7 +251,7 @@ class Nemesis:
         count = 1 if operation in RARE else rng.choice([1, 1, 2, 3, 8])
         machine.disk.arm(operation, count, trap)
         if operation in RARE:
-            self._ask_snapshot(machine)  # which comes to it soon
+            self._ask_snapshot(machine)  # so that the fault triggers soon
         return True
 
     def _consensus_process_killed(self) -> bool:
@@ -265,9 +265,9 @@ class Nemesis:
         return machine is not None
 
     def _another_program(self) -> bool:
-        """A node is upgraded, or taken back: as operators do it, while all others are well.
+        """Upgrade or roll back a node as an operator would, while all others are healthy.
 
-        A node alone would have nobody to get its data from.
+        Skipped for a single node, which would have no peer to get its data from.
         """
         machine = self.random.choice(self.operator.machines())
         if len(self.operator.machines()) < 3 or not self.operator.is_settled():
@@ -281,7 +281,7 @@ class Nemesis:
         return True
 
     def node_ended(self, machine: Machine) -> None:
-        """Start it again in a while, as its supervisor or its operator does."""
+        """Restart the node after a delay, as a supervisor or operator would."""
         machine.disk.disarm()
         delay = self.random.choice([0.01, 0.1, 0.3, 0.8]) * self.random.uniform(0.5, 1.5)
         if self.is_over:
@@ -299,7 +299,7 @@ class Nemesis:
             machine.ensemble = self.operator.listing(machine)
         machine.start()
 
-    # Nodes that stand still
+    # Paused nodes
 
     def _pause(self) -> bool:
         machine = self._running()
@@ -335,7 +335,7 @@ class Nemesis:
         """A node comes back at another address and tells the others."""
         machine = self.random.choice(self.operator.machines())
         if not self.operator.is_member(machine):
-            return False  # who looks for a cluster is found at the listed address only
+            return False  # a joining node is reachable only at its listed address
         if machine.is_up:
             machine.kill()
         self.moves += 1
@@ -466,7 +466,7 @@ class Nemesis:
         op = self.random.choice(["demote", "promote"])
         if op == "demote":
             if self.simulation.shape.founding == "join":
-                return False  # too few voters for what was founded, and it would not serve
+                return False  # the cluster would have too few voters to serve
             if not self.operator.may_shrink():
                 return False
         machine.was_promoted |= op == "promote"
@@ -475,7 +475,7 @@ class Nemesis:
     # Afterwards
 
     def heal(self) -> None:
-        """No more faults; everything that can be put right is."""
+        """Stop injecting faults, and repair everything that can be repaired."""
         self.is_over = True
         network = self.simulation.network
         for key in list(self.cuts):
@@ -492,7 +492,7 @@ class Nemesis:
                 if process is not None:
                     process.go_on()
             if machine.is_up and machine.raft is None and self.moves:
-                machine.kill()  # it may look for others where they are no more
+                machine.kill()  # it may have outdated addresses for the others
             if not machine.is_up and not machine.is_gone:
                 self._restart(machine)
 

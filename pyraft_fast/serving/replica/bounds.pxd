@@ -2,9 +2,9 @@ cdef class Bounds:
     cdef public Py_ssize_t batch_bytes_soft
     cdef public Py_ssize_t batch_commands_max
     cdef public Py_ssize_t batch_reads_max  # of one origin
-    cdef public Py_ssize_t due_bytes_max  # that writes are expected to answer; past it they wait
+    cdef public Py_ssize_t due_bytes_max  # expected reply bytes at which writes must wait
     cdef public Py_ssize_t input_bytes_max
     cdef public Py_ssize_t output_bytes_max
     cdef public Py_ssize_t output_bytes_pause
     cdef public Py_ssize_t pipeline_commands_max
-    cdef public Py_ssize_t unanswered_bytes_max  # of commands; past it they are answered first
+    cdef public Py_ssize_t unanswered_bytes_max  # command bytes at which we wait for answers

@@ -1,4 +1,4 @@
-"""When snapshots are written, and who waits for one: `snapshot` writes them."""
+"""Decides when to take a snapshot, and tracks who is waiting for one. `snapshot` writes it."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from pyraft_fast.worker.data.store import Store
 
 logger = logging.getLogger(__name__)
 
-LATER_SECONDS: Final = 0.05  # until another look at whether one may begin
+LATER_SECONDS: Final = 0.05  # before checking again whether a snapshot can start
 
 
 class SnapshotOwner(Protocol):
-    """The shard, as its snapshots see it."""
+    """What `Saving` needs from its shard."""
 
     cluster: int
 
@@ -52,37 +52,37 @@ class Saving:
         self.writer = SnapshotWriter(loop, settings.folder, settings.nid, self._taken)
         self.backups = Backups(loop, self.want)
         self.index = 0  # the last entry in the newest snapshot
-        self.seconds = 0  # when this process wrote one
+        self.seconds = 0  # when this process last wrote a snapshot
         self._inside = (0, 0)  # commands and log bytes of the one being written
-        self._wanted: list[Waiter] = []  # for one that begins later than they came
+        self._wanted: list[Waiter] = []  # need a snapshot that starts after their request
 
     def write_if_due(self) -> None:
-        """Write one if the log behind the newest is long enough."""
+        """Start a snapshot if the log has grown enough since the last one."""
         if self._owner.is_loading():
             return
         if self.writer.is_due(*self._applier.behind(self.index), self._settings.log_max):
             self.write([])
 
     def write(self, waiters: list[Waiter]) -> None:
-        """Write one of now, where none is being written; tell `waiters` when it is there."""
+        """Start a snapshot, and notify `waiters` when it is done. None may be in progress."""
         self.writer.wait(waiters)
         self._rows.used_anew()
         self._inside = self._applier.commands, self._applier.log_bytes
         self.writer.start(self._applier.meta(self._owner.cluster), self._store.dump_items)
 
     def ask(self) -> None:
-        """Consensus wants one, for a peer or for room on the disk."""
+        """Handle consensus' request for a snapshot, to send to a peer or to free disk space."""
         if self.writer.may_start:
             self.want(Future(("snapshot",)), None)
 
     def want(self, future: Future, copy_to: str | None) -> None:
-        """Write one of now; behind the one that is being written, if any."""
+        """Request a fresh snapshot. It starts after the one in progress, if any."""
         self._wanted.append((future, copy_to))
         if len(self._wanted) == 1:
             self._write_wanted()
 
     def _write_wanted(self) -> None:
-        """One for all who want one, as soon as none is being written or loaded."""
+        """Start one snapshot for all waiters, as soon as none is being written or loaded."""
         if self._owner.is_ending():
             error = TryAgain("the node stops; no snapshot was written")
         elif self._applier.index == 0:
@@ -105,16 +105,16 @@ class Saving:
         self._owner.snapshot_taken(path, index, term)
 
     def known(self, index: int) -> None:
-        """There is one of this entry."""
+        """Record that a snapshot exists at this index."""
         self.index = max(self.index, index)
 
     def loaded(self) -> None:
-        """The data are those of a snapshot that came from elsewhere, or from before the start."""
-        self._inside = 0, 0  # none of what has been counted since then
+        """Record that the data were loaded from a snapshot, at startup or from a peer."""
+        self._inside = 0, 0  # the new counts include nothing from a snapshot in progress
         self.known(self._applier.index)
 
     def stop(self) -> None:
-        """Write no more; who waits is told."""
+        """Stop taking snapshots, and notify the waiters."""
         self.writer.stop()
         self.backups.stop()
         self._write_wanted()

@@ -1,13 +1,13 @@
-"""Writes snapshots from a forked child, so that the parent keeps serving meanwhile.
+"""Writes snapshots from a forked child, one at a time, while the parent keeps serving.
 
-The fork happens between two log entries: what the child sees is the data at exactly one index.
-The child closes every descriptor but its result pipe first, so that no socket, lock or pipe
-outlives the parent through it; it takes no lock, logs nothing and leaves by `os._exit`, which
-flushes nothing a second time. It looks before each record whether its parent still lives. One
-snapshot is written at a time.
+The fork happens between two log entries, so the child sees the data at exactly one index. The child
+first closes the descriptors it does not need, so that it cannot keep a socket or lock alive after
+the parent exits. It takes no locks and logs nothing. It leaves through `os._exit`, which does not
+flush the parent's buffers a second time. Before each record, it checks that the parent is still
+alive.
 
-A failure is loud, names its cause (a key that cannot be encoded, a full disk) and costs nothing
-but the attempt: the log is kept, and the next attempt comes later.
+A failure is logged with its cause, such as a full disk or a key that cannot be encoded. No data are
+lost: the log is kept, and the snapshot is retried later.
 """
 
 from __future__ import annotations
@@ -37,23 +37,23 @@ logger = logging.getLogger(__name__)
 
 RESULT_BYTES_MAX: Final = 64 * 1024
 RETRY_SECONDS: Final = 60.0  # before the next automatic attempt after a failure
-FULL_SECONDS: Final = 5.0  # the same where the disk had no room: it is made by snapshots
-EXIT_FULL: Final = 2  # status of the writing process then
+FULL_SECONDS: Final = 5.0  # retry sooner on a full disk, because a snapshot frees log space
+EXIT_FULL: Final = 2  # the child's exit status if the disk is full
 REAP_SECONDS: Final = 0.01
-NICENESS: Final = 5  # of the writing process: about a third of a contended processor
+NICENESS: Final = 5  # gives the child about a third of a contended CPU
 DONE: Final = b"ok"
 
-LOG_BYTES_MIN: Final = 256 * MIB  # of log between two snapshots, or as much as the last one has
+LOG_BYTES_MIN: Final = 256 * MIB  # log growth between snapshots; at least the last one's size
 LOG_BYTES_MAX: Final = 1024 * MIB
-LOG_COMMANDS_MAX: Final = 3_000_000  # a restart carries out some million a second
-ITEM_BYTES: Final = 100  # a small key in a snapshot; to load it takes as long as a command
+LOG_COMMANDS_MAX: Final = 3_000_000  # a restart replays a few million commands per second
+ITEM_BYTES: Final = 100  # size of a small key in a snapshot; loading it costs about one command
 
 Taken = Callable[[str, int, int], None]
-Waiter = tuple[Future, str | None]  # who wants the path, and where the file is to be copied before
+Waiter = tuple[Future, str | None]  # the future for the path, and where to copy the file first
 
 
 class SnapshotWriter:
-    """At most one child that writes; loop thread only.
+    """Runs at most one snapshot child at a time. Loop thread only.
 
     `taken(path, index, term)` is called when a snapshot is durable.
     """
@@ -70,19 +70,19 @@ class SnapshotWriter:
         self._meta: Meta | None = None
         self._path = ""
         self._result = b""
-        self._is_full = False  # there was no room on the disk the last time
+        self._is_full = False  # the last attempt found the disk full
         self._waiters: list[Waiter] = []
         self._not_before = 0.0
         self.failures = 0
         self.last_error = ""
         self.last_seconds = 0.0
         self.forks = self.last_fork_us = 0
-        self.last_bytes = 0  # of the newest file
+        self.last_bytes = 0  # size of the newest snapshot
         self._began = 0.0
 
     @property
     def busy(self) -> bool:
-        """Whether a child writes now."""
+        """Whether a snapshot is being written."""
         return self._pid != 0
 
     @property
@@ -120,10 +120,11 @@ class SnapshotWriter:
         self._loop.add_reader(reader, self._readable)
 
     def is_due(self, commands: int, log_bytes: int, entries: int, commands_max: int | None) -> bool:
-        """Whether the log behind the newest snapshot asks for another one, which may begin now.
+        """Whether a snapshot is due and may start now.
 
-        By commands; where nobody chose `commands_max`, the log must also be worth a snapshot. By
-        entries in any case, since the log must reach back to the newest snapshot.
+        The number of commands decides. Unless the user has set `commands_max`, the log must also be
+        large enough to justify a snapshot. The limit on entries always applies, because the log
+        must reach back to the newest snapshot.
         """
         if not self.may_start:
             return False
@@ -138,12 +139,12 @@ class SnapshotWriter:
         return commands >= common.LOG_MAX_DEFAULT and log_bytes >= log_bytes_min
 
     def measure(self, path: str) -> None:
-        """Take the file at `path` for the newest snapshot."""
+        """Record the size of the newest snapshot, which is at `path`."""
         with contextlib.suppress(OSError):
             self.last_bytes = os.path.getsize(path)
 
     def wait(self, waiters: list[Waiter]) -> None:
-        """Answer each future with the path when the snapshot that begins now is done."""
+        """Resolve each future with the path once the snapshot that is starting is done."""
         self._waiters += waiters
 
     def _readable(self) -> None:
@@ -160,7 +161,7 @@ class SnapshotWriter:
         self._reap()
 
     def _reap(self) -> None:
-        """The child has closed its pipe and is about to be gone."""
+        """Collect the child, which has closed its pipe and is about to exit."""
         if not self._pid:  # stopped meanwhile
             return
         try:
@@ -204,7 +205,7 @@ class SnapshotWriter:
                 self._loop.run_in_executor(None, copy_and_tell, self._path, copy_to, future)
 
     def stop(self) -> None:
-        """Kill a child that still writes; who waits is told."""
+        """Kill the child if it is still writing, and notify the waiters."""
         if self._pipe >= 0:
             self._loop.remove_reader(self._pipe)
             os.close(self._pipe)
@@ -220,9 +221,9 @@ class SnapshotWriter:
         tell_all(waiters, StorageError("the node stopped before the snapshot was written"))
 
     def _discard(self) -> None:
-        """Remove what a child that was killed, say for its memory, could not remove itself.
+        """Remove the partial file of a child that was killed, for example by the OOM killer.
 
-        The next attempt has another name, and so has the one behind it: they would fill the disk.
+        Each attempt uses a new name, so these files would eventually fill the disk.
         """
         with contextlib.suppress(OSError):
             os.unlink(self._path + TEMPORARY)
@@ -235,7 +236,7 @@ def tell_all(waiters: list[Waiter], error: RaftException) -> None:
 
 
 def copy_and_tell(path: str, copy_to: str, future: Future) -> None:
-    """Copy a snapshot to where the caller wants it, whole or not at all."""
+    """Copy a snapshot atomically to the path that the caller asked for."""
     try:
         with open(path, "rb") as source, open(copy_to + ".tmp", "wb") as copy:
             with contextlib.suppress(OSError):  # not every file system has modes
@@ -259,7 +260,7 @@ def fork() -> int:
 
 
 def give_way() -> None:
-    """Let those go first who have clients waiting; a snapshot may take longer."""
+    """Lower this process's priority, so that serving clients comes first."""
     with contextlib.suppress(OSError):
         os.nice(NICENESS)
     run_as_batch()
@@ -309,7 +310,7 @@ def write_and_exit(
 
 
 def parent_watch() -> Callable[[], None]:
-    """A look that ends the process when its parent is gone, since nobody wants the file then."""
+    """Return a check that exits this process if its parent has died."""
     parent = os.getppid()
 
     def look() -> None:

@@ -1,8 +1,8 @@
-"""Parameters of Redis that tools ask for, or set in passing, and that are no settings of a node.
+"""Redis parameters that tools read or set, but that are not settings of a node.
 
-There are two kinds. Some describe what this node does anyway, and take no other value. Others are
-hints for Redis' inner workings, such as when a small hash is kept as a list: whatever they are, no
-answer changes, so they are remembered and shown.
+Some describe fixed behaviour of this node, and accept no other value. The others tune Redis'
+internals, such as the encoding of small hashes. They affect no reply, so we only store them and
+show them again.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from pyraft_fast.settings import memory
 from pyraft_fast.worker.acl.denials import DENIALS_MAX
 from pyraft_fast.worker.words import INT64_MAX, integer
 
-# How Redis reads its parameters, and its words for what it does not take. The result is the text
-# that CONFIG GET shows.
+# These parsers accept what Redis accepts and use its error messages. Each returns the text that
+# CONFIG GET shows.
 
 
 def _number(least: int, most: int = INT64_MAX) -> Callable[[str], str]:
@@ -54,7 +54,7 @@ def _yes_no(text: str) -> str:
 
 
 class Parameter(NamedTuple):
-    """A parameter of Redis. With a `reason` it describes this node, and has no other value."""
+    """A Redis parameter. If it has a `reason`, its value is fixed."""
 
     value: str
     read: Callable[[str], str]
@@ -95,7 +95,7 @@ PARAMETERS: Final[dict[str, Parameter]] = {
     "auto-aof-rewrite-percentage": Parameter("100", _number(0, 2**31 - 1)),
     "auto-aof-rewrite-min-size": Parameter("67108864", _bytes),
 }
-# Older names of the same.
+# Older names for the same parameters.
 ALIASES: Final = {
     "slave-read-only": "replica-read-only",
     "hash-max-ziplist-entries": "hash-max-listpack-entries",

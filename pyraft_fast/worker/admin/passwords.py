@@ -1,6 +1,6 @@
-"""AUTH and HELLO, as far as they say who speaks: alike on the node's port and on further ones.
+"""Authentication by AUTH and HELLO, shared by the main port and the ports of extra workers.
 
-Shapes and texts are those of Redis 7.2 (https://redis.io/commands/?group=connection).
+Replies and error messages follow Redis 7.2 (https://redis.io/commands/?group=connection).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ PLAIN: Final = re.compile("[!-~]*")
 
 
 class Greeting(NamedTuple):
-    """What a HELLO asks for; without a number, a name or a user these stay as they are."""
+    """A parsed HELLO. An omitted protocol, name or user stays unchanged."""
 
     proto: int | None
     name: str | None
@@ -25,12 +25,12 @@ class Greeting(NamedTuple):
 
 
 def no_auth() -> NoAuth:
-    """The error for a command of somebody who has not given the password."""
+    """The error for a client that has not authenticated."""
     return NoAuth("Authentication required.")
 
 
 def authenticate(words: Words, users: Users) -> User:
-    """AUTH [username] password. Raises RaftException unless it is the right one."""
+    """AUTH [username] password. Raises RaftException if the credentials are wrong."""
     if len(words) > 3:
         raise CommandError("syntax error")
     if len(words) == 2 and users.known[DEFAULT].has_no_password:
@@ -42,9 +42,10 @@ def authenticate(words: Words, users: Users) -> User:
 
 
 def greet(words: Words, users: Users, is_known: bool) -> Greeting:
-    """HELLO [protover] [AUTH username password] [SETNAME name]: all of it, or an error.
+    """HELLO [protover] [AUTH username password] [SETNAME name].
 
-    `is_known`: the client has given the password before. Raises RaftException.
+    `is_known` says that the client has already authenticated. Raises RaftException if any part is
+    invalid, in which case no part takes effect.
     """
     proto = name = user = None
     if len(words) > 1:
@@ -68,12 +69,12 @@ def greet(words: Words, users: Users, is_known: bool) -> Greeting:
 
 
 def is_plain(text: str) -> bool:
-    """Whether it has neither blanks nor control characters nor anything beyond ASCII."""
+    """Whether the text is printable ASCII without spaces."""
     return PLAIN.fullmatch(text) is not None
 
 
 def valid_name(name: str) -> str:
-    """A client name without blanks and control characters; raises CommandError otherwise."""
+    """Return the client name. Raises CommandError if it has spaces or control characters."""
     if not is_plain(name):
         raise CommandError("Client names cannot contain spaces, newlines or special characters.")
     return name

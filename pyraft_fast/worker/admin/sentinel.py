@@ -1,11 +1,11 @@
-"""SENTINEL: every node answers as a Sentinel would, so that such clients find the leader.
+"""SENTINEL: every node answers as a Sentinel would, so that Sentinel clients find the leader.
 
-The cluster is one master with its replicas, and every member is a Sentinel, too. Nothing is decided
-here: elections are Raft's. What clients hear when the leader changes is in
-`serving.clients.switching`.
+The cluster appears as one master with replicas, and every member also appears as a Sentinel. This
+module only reports; Raft holds the elections. `serving.clients.switching` notifies clients of a new
+leader.
 
-A leader that died is not named any more as soon as its link is down, before others are elected.
-Clients ask at that very moment, and some would try to reach a dead master for ever.
+We stop naming a leader as soon as its link is down, even before an election. That is exactly when
+clients ask, and some would keep trying a dead master forever.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ def _others(facts: Facts, nid: str) -> list[Member]:
 
 
 def _leader(facts: Facts) -> Member | None:
-    """The leader as a member; None where this node knows of none."""
+    """The leader's member record, or None if this node knows no leader."""
     nid, addr = facts.get("leader_nid"), facts.get("leader_addr")
     if not nid or not addr:
         return None
@@ -88,7 +88,7 @@ def _instance(facts: Facts, member: Member, name: str, flag: str) -> dict[str, A
 def _master(node: Any, facts: Facts) -> Map:
     leader = _leader(facts)
     name = node.settings.sentinel_name
-    # Without a leader clients are to ask elsewhere, or again.
+    # Without a leader, clients should retry or ask another node.
     shown = leader or {"nid": facts.get("nid", ""), "addr": facts.get("addr", "")}
     found = _instance(facts, shown, name, "master")
     if leader is None:
@@ -181,7 +181,7 @@ def _check_quorum(node: Any, facts: Facts, words: Words) -> Status:
 
 
 def _is_down_by_address(node: Any, facts: Facts, words: Words) -> list[Any]:
-    """Real Sentinels ask this of each other, and for votes. This one has none to give."""
+    """Answer the query that Sentinels send each other. We never grant a vote."""
     port = integer(words[3])
     integer(words[4])
     leader = _leader(facts)
@@ -208,7 +208,7 @@ SUBCOMMANDS: Final[dict[str, tuple[Callable[[Any, Facts, Words], Any], int]]] = 
     "SENTINELS": (_sentinels, 3),
     "SLAVES": (_replicas, 3),
 }
-# What a Sentinel has beside these is about settings that this cluster has elsewhere, or not at all.
+# The remaining subcommands manage settings that we keep elsewhere or do not have.
 ELSEWHERE: Final = (
     "CONFIG", "DEBUG", "FLUSHCONFIG", "INFO-CACHE", "MONITOR", "REMOVE", "RESET", "SET",
     "SIMULATE-FAILURE",
@@ -246,7 +246,7 @@ def do_sentinel(node: Any, words: Words) -> Any:
 
 
 def _news(facts: Facts, status: Any) -> Facts:
-    """The facts with the leader as consensus knows it now, which may know of none."""
+    """The node's facts, updated with the leader that consensus knows right now, if any."""
     if not isinstance(status, dict):
         return {**facts, "leader_nid": "", "leader_addr": ""}
     nid, addr = status.get("leader", ""), status.get("leader_addr", "")

@@ -1,19 +1,20 @@
-"""RAFT.ONCE: a write that takes effect once, however often it comes and through whichever nodes.
+"""RAFT.ONCE: a write that takes effect once, however often it is sent and to whichever nodes.
 
-Who gets no answer cannot know whether its write happened. So a client gives it a session and a
-number, and sends it until it is answered. The log remembers the newest number of each session: the
-write with that number is answered as it was before, and does nothing. The next number says that the
-answer has arrived. So a session has one write under way; who wants several has several sessions.
+A client that gets no answer cannot know whether its write happened. So it tags the write with a
+session and a sequence number, and retries until it gets an answer. The cluster remembers each
+session's latest number. A repeat of that number changes nothing and gets the stored answer. Sending
+the next number confirms that the answer arrived. A session therefore has one write in flight, and
+concurrent writes need separate sessions.
 
-A write that is sent again may also come late: when its client has given up, out of a connection
-that stood still. So each has a time until which it may happen, by the log's clock.
+A retry can also arrive late, from a stalled connection whose client has given up. So each write has
+a deadline on the log's clock.
 
-An example: `RAFT.ONCE s 7 1700000030000 INCR n` reaches node 1, which dies. Node 2 gets the same
-words a second later. If they are in the log from before, it answers what `INCR` answered then.
+For example, `RAFT.ONCE s 7 1700000030000 INCR n` reaches node 1, which dies. A second later, node 2
+gets the same command. If the first attempt is in the log, node 2 returns its answer.
 
-A session is known for an hour behind the time of its last write. So where none is known, a write
-whose time is not over surely did not happen. Numbers are part of what digests compare, answers are
-not: handlers may answer something else on each node, and whichever is known will do.
+A session is kept for an hour after the deadline of its last write. If the session is unknown and
+the deadline has not passed, the write cannot have happened. Digests cover sequence numbers but not
+answers, because handlers may answer differently on each node.
 """
 
 from __future__ import annotations
@@ -45,23 +46,23 @@ if TYPE_CHECKING:
 
 COMMANDS: Final = Commands("cluster")
 
-LEVEL: Final = 2  # of the agreement that has them
-SESSIONS: Final = "sessions"  # the store with the newest number of each
-ANSWERS: Final = "sessions.answers"  # and the one with the answers to these
+LEVEL: Final = 2  # the agreement level that introduced these commands
+SESSIONS: Final = "sessions"  # the store with each session's latest number
+ANSWERS: Final = "sessions.answers"  # the store with each session's latest answer
 NAME: Final = "raft.once"
 END: Final = "raft.end"
-CARRIED: Final = 4  # the place of the name of the write that it carries
+CARRIED: Final = 4  # position of the wrapped command's name
 
 MINUTE_MS: Final = 60_000
-KNOWN_MS: Final = 60 * MINUTE_MS  # that a session is known behind the time of its last write
-AHEAD_MS_MAX: Final = 24 * 60 * MINUTE_MS  # that this time may lie ahead
-WAITED_MS: Final = 10_000  # that the log has for a write whose caller has waited
-LOOK_BYTES: Final = 8 * MIB  # of answers, behind which it is looked at how much there is
-SPELLINGS_MAX: Final = 4096  # of names, whose look-up is remembered
+KNOWN_MS: Final = 60 * MINUTE_MS  # how long a session outlives its last write's deadline
+AHEAD_MS_MAX: Final = 24 * 60 * MINUTE_MS  # how far in the future a deadline may be
+WAITED_MS: Final = 10_000  # time allowed for a blocked write to reach the log once it wakes
+LOOK_BYTES: Final = 8 * MIB  # check the total size after storing this many bytes of answers
+SPELLINGS_MAX: Final = 4096  # size of the cache of command names
 
 
 class Once:
-    """The writes that came to one node by RAFT.ONCE; `execute` runs the one inside."""
+    """Deduplicates RAFT.ONCE writes on one node. `execute` runs the wrapped command."""
 
     def __init__(self, store: Store, execute: Callable[[Any, Words], Any]) -> None:
         self._store = store  # database 0, which has the time
@@ -69,13 +70,13 @@ class Once:
         self._sessions = store.databases.enter(SESSIONS)
         self._answers = store.databases.enter(ANSWERS).data
         self._execute = execute
-        self._written = 0  # bytes of answers since the last look
+        self._written = 0  # bytes of answers since the last size check
         self._known: dict[Any, tuple[int, int]] = {}  # writes, and how many words each takes
-        self._agreement: Any = None  # by which these are writes
+        self._agreement: Any = None  # the agreement for which `_known` is valid
         store.changes.on_expired[SESSIONS] = self._expired
 
     def run(self, node: Any, words: Words) -> Any:
-        """Of the log: run a write, or answer as it was answered before. Raises RaftException."""
+        """Apply a logged write, or return its stored answer. Raises RaftException."""
         name, number, until_ms = str(words[1]), positive(words[2]), integer(words[3])
         answer = self.find(name, number, until_ms)
         if answer is not None:
@@ -102,15 +103,15 @@ class Once:
             self._databases.change(SESSIONS, NAME, partial(_note, name, number, until_ms))
         else:
             _note(name, number, until_ms, sessions)
-        node.store.notes.touch((NAME, name))  # it may wait at another node, too
+        node.store.notes.touch((NAME, name))  # a retry may be blocked on another node
         encoded = _encoded(value)
         self._keep(name, encoded)
         return {"bypass": encoded}
 
     def find(self, name: str, number: int, until_ms: int) -> Any:
-        """The answer to a write that came before; None where it may happen now.
+        """Return the stored answer of a repeated write, or None if the write may run now.
 
-        Raises TooLate or Forgotten where it may not happen any more.
+        Raises TooLate or Forgotten if it may no longer run.
         """
         now_ms = self._store.now_ms
         newest = self._sessions.data.get(name)
@@ -133,9 +134,9 @@ class Once:
         raise TooLate(f"{what}: it did not happen, and will not")
 
     def _limits_of(self, word: Any) -> tuple[int, int]:
-        """How many words a write takes behind its name, on every node alike.
+        """Return the bounds on a write's argument count, which are the same on every node.
 
-        Raises CommandError for what is no write.
+        Raises CommandError if the command is not a write.
         """
         agreement = self._store.agreement
         if agreement is not self._agreement:
@@ -159,7 +160,7 @@ class Once:
         return limits
 
     def _keep(self, name: str, answer: bytes) -> None:
-        """Keep an answer; the one before it has arrived."""
+        """Store an answer in place of the previous one, which the client has received."""
         answers, size = self._answers, len(answer)
         if size > ANSWER_BYTES_MAX:
             answers.pop(name, None)
@@ -174,7 +175,7 @@ class Once:
                     del answers[other]
 
     def end(self, until_ms: int, names: Words) -> None:
-        """Forget sessions behind this time: then nothing of them can happen any more."""
+        """Let sessions expire after the given time, when none of their writes can still run."""
 
         def shorten(sessions: Store) -> None:
             for name in names:
@@ -190,7 +191,7 @@ class Once:
 
 
 def _note(name: str, number: int, until_ms: int, sessions: Store) -> None:
-    """Note that a write happened. Its session gets another end once a minute, not each time."""
+    """Record a write. Its session's expiry is extended at most once a minute."""
     sessions.data[name] = number
     known_until_ms = until_ms + KNOWN_MS
     if sessions.deadlines.get(name, 0) < known_until_ms:
@@ -198,7 +199,7 @@ def _note(name: str, number: int, until_ms: int, sessions: Store) -> None:
 
 
 def _encoded(value: Any) -> bytes:
-    """An answer as it is sent, in RESP3."""
+    """Encode an answer in RESP3."""
     if type(value) is dict and len(value) == 1 and "bypass" in value:
         raw = value["bypass"]
         return bytes(raw) if isinstance(raw, (bytes, bytearray)) else str(raw).encode()
@@ -206,10 +207,10 @@ def _encoded(value: Any) -> bytes:
 
 
 def again(wait: Wait, words: Words, now_ms: int) -> Wait:
-    """Let the caller of RAFT.ONCE wait as the write inside would.
+    """Block the caller of RAFT.ONCE as the wrapped write would.
 
-    When that runs again it has its own time, for its caller is still there. It also does when the
-    same write has found something for a caller at another node: that answer is for both.
+    When the write wakes, it gets a new deadline, because its caller is still connected. It also
+    wakes if a retry has succeeded through another node, and then gets the same answer.
     """
     seconds = AHEAD_MS_MAX / 1000 if wait.seconds is None else wait.seconds
     until_ms = now_ms + min(AHEAD_MS_MAX, int(seconds * 1000) + WAITED_MS)
@@ -226,12 +227,12 @@ def again(wait: Wait, words: Words, now_ms: int) -> Wait:
 
 
 def not_carried(name: str) -> RaftException:
-    """The error for a command that is no write."""
+    """The error for a wrapped command that is not a write."""
     return CommandError(f"RAFT.ONCE carries writes alone, and '{name}' is none: send it by itself")
 
 
 def _check_level(node: Any) -> None:
-    """Raise TryAgain where the log does not say yet that all nodes know these commands."""
+    """Raise TryAgain until the log says that all nodes support these commands."""
     if node.store.level < LEVEL:
         raise TryAgain("RAFT.ONCE came into the log before all nodes knew it; try again")
 
@@ -244,7 +245,7 @@ def _check_level(node: Any) -> None:
     grows=False,
 )
 def do_once(node: Any, words: Words) -> Any:
-    """`until` is in ms, as RAFT.CLOCK; the answer comes in RESP3."""
+    """`until` is in milliseconds on RAFT.CLOCK. The answer is encoded in RESP3."""
     _check_level(node)
     return node.store.databases.once.run(node, words)
 

@@ -1,18 +1,18 @@
-"""What the members of a cluster have agreed that commands mean: part of the replicated state.
+"""The cluster's agreement on what commands mean. It is part of the replicated state.
 
-A log is applied by nodes of different versions, while they are upgraded one by one and again after
-a restart. So the log itself says what its commands mean, from each of these entries on:
+Different releases apply the same log, during a rolling upgrade and after a restart. So the log has
+agreement entries, which define the commands that follow them:
 
     level      what our own commands do to the data: 1 is release 02851c3, 2 is release 147e794.
                A write command's record names the level that introduced it (`records`)
-    commands   of the program's own write commands the version that counts, or who lacks it
+    commands   for each of the program's write commands, the version in force or who lacks it
     shift_ms   how far the wall clock is ahead of the log's clock; see `worker.clock`
 
-An example: all nodes run `price` in version 1. Node 1 comes back with version 2 alone. The leader
-proposes that `price` is refused, because of node 1. When all have version 2, it proposes that this
-one counts. An entry between the two that still says `price` changes nothing, on every node alike.
+For example, all nodes run version 1 of `price`, and node 1 restarts with only version 2. The leader
+proposes to refuse `price` because of node 1. Once all nodes have version 2, it proposes that
+version. A `price` logged between the two proposals has no effect on any node.
 
-Level 1 knows no agreement: there every node runs what its own table says.
+Level 1 has no agreement: each node runs the handlers in its own table.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 
-LEVEL: Final = 3  # the newest that this release knows
-# Entries that change the agreement come from this worker offset. No worker can have it, since
-# port + 1 is for nodes among themselves; so clients cannot send them.
+LEVEL: Final = 3  # the highest level that this release supports
+# Entries that change the agreement carry this worker offset. Clients cannot send them: port + 1 is
+# reserved for traffic between nodes, so no worker has this offset.
 SYSTEM_OFFSET: Final = 1
-# What release 02851c3 says when it meets one: "no handler 'this needs a newer release: agree'".
+# The name doubles as advice. Release 02851c3 logs "no handler 'this needs a newer release: agree'".
 AGREE: Final = "this needs a newer release: agree"
 MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine
 MACHINES_LEVEL: Final = 3  # the first level with that store, and with pinned names
@@ -36,10 +36,10 @@ _PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}")
 
 
 class Meaning(NamedTuple):
-    """One version of a command: what it does, as far as programs can say.
+    """Identifies one version of a command.
 
-    `stated`: the program names the version, and answers for it. Otherwise it is version 1, and
-    `code` tells whether two of them are the same (0: nobody can tell).
+    If `stated` is true, the program declared the version and we trust it. Otherwise the version is
+    1, and handlers are compared by `code`, their fingerprint (0 if unknown).
     """
 
     version: int
@@ -47,17 +47,17 @@ class Meaning(NamedTuple):
     stated: bool
 
     def is_same(self, other: Meaning) -> bool:
-        """Whether both do the same to the data."""
+        """Whether both versions have the same effect on the data."""
         if self.version != other.version:
             return False
         return self.stated or other.stated or self.code == other.code or not self.code * other.code
 
 
-Lacking: TypeAlias = tuple[str, ...]  # the nodes for which a command is refused
+Lacking: TypeAlias = tuple[str, ...]  # the nodes that cause a command to be refused
 
 
 class Agreement(NamedTuple):
-    """The agreement in force behind entry `index`, which brought it (0: none did)."""
+    """The agreement that log entry `index` established. The initial one has index 0."""
 
     level: int = 1
     commands: Mapping[str, Meaning | Lacking] = {}
@@ -71,7 +71,7 @@ class Agreement(NamedTuple):
 
 
 def read_agreement(data: bytes) -> Agreement:
-    """What `encode` wrote. Raises ProtocolError for anything else."""
+    """Decode the result of `encode`. Raises ProtocolError if it is malformed."""
     value = unpackb(data)
     try:
         level, commands, shift_ms, index = value
@@ -82,7 +82,7 @@ def read_agreement(data: bytes) -> Agreement:
 
 
 def read_value(value: list[Any]) -> Meaning | Lacking:
-    """Of a command. Raises ValueError or TypeError."""
+    """Decode one command's part of an agreement. Raises ValueError or TypeError."""
     if value and isinstance(value[0], str):
         return tuple(map(str, value))
     version, code, stated = value
@@ -96,5 +96,5 @@ def unpinned(name: str) -> str:
 
 
 def key_of(offset: int, name: str) -> str:
-    """Under which name the agreement has a command: those of extra workers have their offset."""
+    """A command's key in the agreement. Commands of extra workers are prefixed with the offset."""
     return f"{offset}:{name}" if offset else unpinned(name)

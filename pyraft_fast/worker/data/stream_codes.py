@@ -1,8 +1,8 @@
-"""A stream as plain data for snapshots, and back: `[state, groups, block, block ...]`.
+"""Converts a stream to and from its plain form in snapshots: `[state, groups, block ...]`.
 
-An id is two numbers, milliseconds and sequence. A block has, for each entry, the id, the number of
-words, and the words. A group has its name, its last id, how much it has read, names and times of
-its consumers, and for each pending entry the id, the consumer's place among these, time and count.
+An id is two numbers: milliseconds and sequence. A block lists each entry's id, word count and
+words. A group holds its name, last id and read counter, its consumers' names and times, and its
+pending entries. Each of those is an id, a consumer's index, a delivery time and a delivery count.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from pyraft_fast.worker.types.streams import (
     Stream,
 )
 
-STEP_PENDING: Final = 512  # that are put back between two pauses
+STEP_PENDING: Final = 512  # pending entries to load between pauses
 
 ThawedT = TypeVar("ThawedT")
 
@@ -64,16 +64,16 @@ def _freeze_group(name: str, group: Group) -> list[Any]:
 
 
 def shift_times(plain: list[Any], ms: int) -> None:
-    """Move all times in a plain form, for a cluster whose log has another clock."""
+    """Shift all times in a plain form, for a cluster with a different log clock."""
     for *_, consumers, pending in plain[1]:
         for times, first, step in ((consumers, 1, 2), (pending, 3, 5)):
             times[first::step] = [time_ms + ms for time_ms in times[first::step]]
 
 
 def thaw_stream(plain: Any) -> Generator[None, None, Stream]:
-    """The stream of a plain form, with a pause after some entries.
+    """Build a stream from its plain form, yielding now and then so that other work can run.
 
-    Raises TypeError, ValueError or IndexError for what is none.
+    Raises TypeError, ValueError or IndexError if the form is malformed.
     """
     value = Stream()
     state, groups, *blocks = plain
@@ -107,7 +107,7 @@ def _thaw_group(group: Group, names: list[Any], pending: list[int]) -> Generator
 
 
 def at_once(steps: Generator[None, None, ThawedT]) -> ThawedT:
-    """What a generator returns in the end."""
+    """Run a generator to its end, and return its result."""
     while True:
         try:
             next(steps)
