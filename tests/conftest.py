@@ -1,7 +1,7 @@
-"""For every test.
+"""Setup shared by all tests.
 
-Where the tests run in the background, the shell has SIGINT ignored, and so would every node that
-a test starts, as it should when a person asks for that. The tests are about the other case.
+A shell starts background jobs with SIGINT ignored, and the nodes that tests start would inherit
+that. The tests need nodes that react to SIGINT.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from hypothesis import settings
 
 from tests.samples import IS_LONG
 
-# Properties of a test that are said at the end: with several workers only its report gets there.
+# Test properties for the final summary. With several workers, only reports reach the main process.
 REWRITTEN: Final = "rewritten"  # the name of a transcript
 ROUND: Final = "round"  # a line of the table of faults
 ROUNDS_HEAD: Final = f"{'fault':31}{'operations':>11}{'unknown':>9}{'silence':>10}{'slowest':>10}"
 
-# Files that take longest are dealt out to the workers first: whoever gets one last is waited for.
+# Schedule the slowest files first, so that the run does not end by waiting for one of them.
 LONGEST: Final = (
     "tests/process/test_upgrades.py",
     "tests/process/test_rig_faults.py",
@@ -48,7 +48,7 @@ LONGEST: Final = (
     "tests/consensus/test_child.py",
 )
 
-# The same few examples each time, and others and more in the long run.
+# Normal runs repeat the same few examples. The long run tries more, and different ones.
 settings.register_profile(
     "ours", derandomize=not IS_LONG, max_examples=100 if IS_LONG else 20, deadline=None
 )
@@ -89,7 +89,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def said(reporter: pytest.TerminalReporter, name: str) -> list[str]:
-    """What tests that ran have said under `name`, in the order of their ends."""
+    """The values that tests recorded under `name`, in the order in which they finished."""
     reports = [*reporter.stats.get("passed", []), *reporter.stats.get("failed", [])]
     return [
         text

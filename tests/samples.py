@@ -1,5 +1,7 @@
-"""What `make test` leaves to `make test-long`: most cases of the tests that try many, and clients
-that send without a pause.
+"""Keeps `make test` short.
+
+Most cases of the large parametrized tests, and clients that never pause, run only in `make
+test-long`.
 """
 
 from __future__ import annotations
@@ -13,12 +15,12 @@ import pytest
 from tests import LONG
 
 IS_LONG: Final = bool(os.environ.get(LONG))
-# Of clients that make a load, after each answer: they leave some of the machine to other tests.
+# Load clients pause this long after each reply, to leave CPU time for other tests.
 THINK_SECONDS: Final = 0.0 if IS_LONG else 0.01
 
 
 def sample(count: int, cases: Iterable[Any]) -> list[Any]:
-    """Parameters of a test, of which the first `count` run each time."""
+    """Test parameters. Only the first `count` run outside `make test-long`."""
     return [
         case if at < count else pytest.param(*as_tuple(case), marks=pytest.mark.long)
         for at, case in enumerate(cases)
@@ -26,7 +28,7 @@ def sample(count: int, cases: Iterable[Any]) -> list[Any]:
 
 
 def examples(count: int) -> int:
-    """Of how many a property is tried where the usual number finds too little."""
+    """The number of examples for a property test that needs more than the default."""
     return count if IS_LONG else count // 5
 
 

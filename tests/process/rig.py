@@ -11,7 +11,7 @@ from tests.process.shim import Shim
 
 
 class Rig(Cluster):
-    """As a Cluster, started and cleaned up in the same way. The network is its own from then on."""
+    """A Cluster with its own network. It is started and cleaned up in the same way."""
 
     def __init__(
         self, folder: Path, count: int, network: Network | Namespaces | None = None
@@ -33,7 +33,7 @@ class Rig(Cluster):
         return self.shims[node.nid]
 
     def add(self) -> Node:
-        """One more node, which joins through those that run."""
+        """Add a node, which joins through the running ones."""
         nid = str(max(int(node.nid) for node in self.nodes) + 1)
         self.added += 1
         node = Node(nid, self.folder / f"n{nid}-{self.added}")
@@ -45,7 +45,7 @@ class Rig(Cluster):
         return node
 
     def drop(self, node: Node) -> None:
-        """A node that is no member any more ends for good."""
+        """Permanently stop a node that is no longer a member."""
         self.nodes.remove(node)
         node.cleanup()
         self.network.leave(node.nid)

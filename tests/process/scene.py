@@ -1,7 +1,7 @@
-"""The stage for faults: a cluster under load, one round on it, and the verdict.
+"""Runs one round of faults against a cluster under load, and checks the result.
 
-A fault is a function of the scene that does something to the cluster and heals it again: it returns
-when every node runs and sees the others. Whether all was well is judged at the end of the round.
+A fault is a function that takes the scene, disrupts the cluster and heals it again. It returns once
+all nodes are running and connected. The checks run at the end of the round.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from tests.process.rig import Rig
 
 @dataclass
 class Scene:
-    """What a fault works on; `stall_seconds` are the shortest and the longest stall."""
+    """The cluster and load that a fault acts on. `stall_seconds` is the range of stall times."""
 
     cluster: Cluster
     load: Load
@@ -31,7 +31,7 @@ class Scene:
     notes: list[str] = field(default_factory=list)  # figures for people
 
     def progress(self, writes: int = 20, seconds: float = WAIT_SECONDS) -> None:
-        """Until that many more writes were acknowledged."""
+        """Wait until this many more writes have been acknowledged."""
         goal = self.load.acknowledged + writes
         eventually(
             lambda: self.load.check() and self.load.acknowledged >= goal,
@@ -40,7 +40,7 @@ class Scene:
         )
 
     def voters(self, count: int) -> None:
-        """Until every node counts so many voters."""
+        """Wait until every node reports this number of voters."""
         eventually(
             lambda: all(
                 len(node.info()["raft_voters"].split(",")) == count for node in self.cluster.nodes
@@ -49,13 +49,13 @@ class Scene:
         )
 
     def writes_a_second(self) -> float:
-        """How many writes are acknowledged a second, over the time of a stall."""
+        """Measure acknowledged writes per second for the length of a stall."""
         before, began = self.load.acknowledged, time.monotonic()
         self.stall()
         return (self.load.acknowledged - before) / (time.monotonic() - began)
 
     def stall(self) -> None:
-        """The time a stall lasts; clients go on meanwhile."""
+        """Sleep for the length of a stall, while the clients keep running."""
         until = time.monotonic() + self.dice.uniform(*self.stall_seconds)
         eventually(lambda: time.monotonic() >= until)
 
@@ -68,7 +68,7 @@ class Scene:
 
     @property
     def rig(self) -> Rig:
-        """The cluster, where it has a network that can be cut."""
+        """The cluster as a Rig, for faults that need one."""
         assert isinstance(self.cluster, Rig), "this fault needs a Rig"
         return self.cluster
 
@@ -79,9 +79,9 @@ class Scene:
 
 
 ANSWER_SECONDS_MAX: Final = 4.5  # 4 s are promised
-PATIENCE_SECONDS: Final = 8.0  # of clients that measure it, and hear what comes late
+PATIENCE_SECONDS: Final = 8.0  # timeout of clients that measure how late replies are
 HASTE_SECONDS: Final = 1.5  # of clients that try elsewhere
-SILENCE_SECONDS_MAX: Final = 15.0  # between two writes: a failover that works takes far less
+SILENCE_SECONDS_MAX: Final = 15.0  # longest gap between writes; a failover takes far less
 
 Fault = Callable[[Scene], None]
 
@@ -109,11 +109,11 @@ class Verdict:
         return "  ".join([line, *self.notes])
 
 
-Judged = Callable[[str, Verdict, Cluster], None]  # the fixture: a fault's verdict must be good
+Judged = Callable[[str, Verdict, Cluster], None]  # the fixture that asserts a good verdict
 
 
 def everything(node: Node) -> dict[str, str | None]:
-    """All data of a node, each value read there."""
+    """Read all keys and values from one node."""
     with node.client() as client:
         return {key: client.get(key) for key in sorted(client.keys("*"))}
 
@@ -127,9 +127,9 @@ def one_round(
     timely: bool = False,
     think_seconds: float = 0.0,
 ) -> Verdict:
-    """Load, faults one after the other, healing, and the judge's word.
+    """Start the load, run the faults in turn, heal the cluster, and return the verdict.
 
-    `timely` also asks that every command was answered in time: no fault may stop a whole node.
+    With `timely`, every command must also be answered in time, so no fault may pause a whole node.
     """
     patience = (PATIENCE_SECONDS,) if timely else (HASTE_SECONDS, PATIENCE_SECONDS)
     load = Load(name, cluster.nodes, dice, answer_seconds=patience, think_seconds=think_seconds)

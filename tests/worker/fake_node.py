@@ -22,7 +22,7 @@ START_MS = 1_700_000_000_000
 class FakeNode:
     """Each command is an entry of its own, `step_ms` after the one before."""
 
-    logs_reads = False  # as if each was in a script that may write
+    logs_reads = False  # treat reads as if a writing script had called them
 
     def __init__(self, worker: Worker | None = None, step_ms: int = 0) -> None:
         self.nid, self.addr, self.state = "1", "127.0.0.1:5010", "l"
@@ -99,7 +99,7 @@ class FakeNode:
 
 
 def shown(value: Any) -> Any:
-    """A reply in plain values that compare: errors as their wire text."""
+    """Convert a reply to plain values for comparison. Errors become their wire text."""
     if isinstance(value, RaftException):
         return f"-{value.wire()}"
     if value is NIL_ARRAY or isinstance(value, Wait):
