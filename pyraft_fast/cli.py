@@ -30,6 +30,8 @@ RUN_HELP = """\
   pyraft-fast restore FILE     let a node that has no data yet begin a new cluster with a backup
   pyraft-fast import redis://HOST:PORT --to ADDRESS
                                copy from Redis or Valkey, or from one of its files, into a cluster
+  pyraft-fast rebalance ADDRESS
+                               spread the slots evenly over the groups of a cluster
   pyraft-fast versions ADDRESS [--program my_node.py]
                                show the versions of a cluster, and what a program would do to it
   pyraft-fast bench            measure nodes beside redis-server and other peers on this machine
@@ -40,7 +42,7 @@ RUN_HELP = """\
 
 def run_node(argv: Sequence[str]) -> int:
     """Start a node from its flags and wait until it has stopped."""
-    from pyraft_fast.raft import make_default_node
+    from pyraft_fast.raft import node_of, parse_default_args
 
     parser = argparse.ArgumentParser(
         prog="pyraft-fast",
@@ -49,7 +51,12 @@ def run_node(argv: Sequence[str]) -> int:
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
     )
-    node = make_default_node(parser, argv)
+    args = parse_default_args(parser, argv)
+    if args.raft_group_count > 1 and args.raft_group_number is None:
+        from pyraft_fast.sharding.launcher import launch
+
+        return launch(argv, args)
+    node = node_of(args)
     gc.collect()
     gc.freeze()  # what is there now stays; commands come and go, and hold no cycles
     gc.set_threshold(*GC_THRESHOLDS)
@@ -127,6 +134,13 @@ def import_data(argv: Sequence[str]) -> int:
     return run(argv, sys.stdout, sys.stderr)
 
 
+def rebalance(argv: Sequence[str]) -> int:
+    """Move slots between groups; see `moving.rebalance`."""
+    from pyraft_fast.moving.rebalance import run
+
+    return run(argv, sys.stdout)
+
+
 def versions(argv: Sequence[str]) -> int:
     """Show the versions of a running cluster; see `versions`."""
     from pyraft_fast.versions import run
@@ -136,7 +150,8 @@ def versions(argv: Sequence[str]) -> int:
 
 COMMANDS = {
     "backup": backup, "bench": bench, "dump": dump_files, "import": import_data,
-    "recover": recover_node, "replay": replay, "restore": restore, "versions": versions,
+    "rebalance": rebalance, "recover": recover_node, "replay": replay, "restore": restore,
+    "versions": versions,
 }  # fmt: skip
 
 

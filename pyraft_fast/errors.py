@@ -178,6 +178,27 @@ class ClusterDown(RaftException):
     code = "CLUSTERDOWN"
 
 
+class Moved(RaftException):
+    """The key's slot is served at the address in the message; the command did not happen."""
+
+    code = "MOVED"
+
+
+class Ask(RaftException):
+    """This one command must go to the address in the message; it did not happen."""
+
+    code = "ASK"
+
+
+class CrossSlot(CommandError):
+    """In a cluster of several groups, the keys of a command must be in one slot."""
+
+    code = "CROSSSLOT"
+
+    def __init__(self, text: str = "Keys in request don't hash to the same slot") -> None:
+        super().__init__(text)
+
+
 class NoQuorum(ClusterDown):
     """SENTINEL CKQUORUM while no majority is reachable."""
 

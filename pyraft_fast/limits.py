@@ -118,3 +118,11 @@ ELECTION_TIMEOUT_MS_MAX: Final = 600_000
 MEMBERS_MAX: Final = 32
 TOMBSTONES_MAX: Final = 256  # the most recently removed nodes, which are kept out
 NID_BYTES_MAX: Final = 128
+
+# Several groups
+SLOTS: Final = 16384  # as in Redis Cluster
+GROUPS_MAX: Final = 64
+MOVES_MAX: Final = 64  # unfinished moves from one group, and finished ones that it remembers
+MOVED_KEY_BYTES_MAX: Final = 60 * MIB  # a key must fit into one command
+RELAY_BYTES_MAX: Final = 16 * MIB  # published messages that wait for one other group
+RELAY_SECONDS_MAX: Final = 10.0  # that they wait for it

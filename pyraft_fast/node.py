@@ -69,6 +69,8 @@ class RaftNode(Embedded):
     @_arguments_of(Settings)
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         settings = self.settings = Settings(*args, **kwargs)
+        if settings.group_count > 1 and settings.group_number is None:
+            raise ConfigError("a node inside a program belongs to one group; name it with --group")
         self.nid, self.addr = settings.nid, settings.addr
         self.ip, self.port = parse_address(settings.addr)
         self.ensemble = dict(settings.ensemble or {})

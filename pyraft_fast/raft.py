@@ -82,6 +82,7 @@ LOG_LEVELS = {
 }
 # Settings that have another name in the parsed arguments. Programs may have a --password-file.
 ATTRIBUTES = {"password": "requirepass", "password_file": "requirepass_file"}
+ATTRIBUTES |= {name: f"raft_{name}" for name in ("group_count", "group_number", "group_seeds")}
 # Environment variables for secrets: the setting that each provides, and the file that overrides it.
 VARIABLES = {
     "PYRAFT_FAST_REQUIREPASS": ("password", "password_file"),
@@ -293,7 +294,15 @@ def make_default_node(
         )
     if variable is not None:
         argv = _flags_in(variable)
-    args = parse_default_args(parser, argv)
+    return node_of(parse_default_args(parser, argv), machines, leader_tasks)
+
+
+def node_of(
+    args: argparse.Namespace,
+    machines: Sequence[type[Machine]] = (),
+    leader_tasks: Sequence[Callable[..., Any]] = (),
+) -> RaftNode:
+    """Build a node from the result of `parse_default_args`."""
     node = RaftNode(
         args.nid, args.addr, args.ensemble_map, machines=machines, leader_tasks=leader_tasks,
         **settings_of(args),

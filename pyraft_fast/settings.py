@@ -28,6 +28,7 @@ from pyraft_fast.limits import (
     CLIENTS_MAX,
     DATABASES_MAX,
     ELECTION_TIMEOUT_MS_MAX,
+    GROUPS_MAX,
     HEARTBEAT_MS_MAX,
     HEARTBEAT_MS_MIN,
     MEMBERS_MAX,
@@ -145,6 +146,11 @@ def _election_range(value: object) -> tuple[int, int]:
 def _own_address(value: object) -> str:
     """Read an address to listen on. The host defaults to the loopback address."""
     return str(parse_address(_text(value), "127.0.0.1"))
+
+
+def _addresses(value: object) -> str:
+    """Read addresses that are separated by commas."""
+    return ",".join(str(parse_address(one.strip())) for one in _text(value).split(","))
 
 
 def _text(value: object) -> str:
@@ -646,6 +652,31 @@ class Settings:
         ),
     ] = False
 
+    group_count: Annotated[
+        int,
+        Setting(
+            "--groups",
+            "N",
+            "spread the keys over this many Raft groups, as a Redis Cluster; without --group, "
+            "run one node of each",
+            number(1, GROUPS_MAX, "groups"),
+        ),
+    ] = 1
+    group_number: Annotated[
+        int | None,
+        Setting(
+            "--group", "N", "the group of this node, from 0", number(0, GROUPS_MAX - 1, "a group")
+        ),
+    ] = None
+    group_seeds: Annotated[
+        str | None,
+        Setting(
+            "--group-seeds",
+            "LIST",
+            "nodes of group 0, through which another group joins: HOST:PORT,HOST:PORT",
+            _addresses,
+        ),
+    ] = None
     cluster_secret: str | None = None  # instead of cluster_secret_file
     machines: Sequence[type[Any]] = ()  # classes that extend `Machine`
     leader_tasks: Sequence[Callable[..., Any]] = ()  # functions that only the leader runs
@@ -690,6 +721,23 @@ class Settings:
                 "or give a name that stands for all"
             )
         self.check_security()
+        if self.group_count > 1 or self.group_number is not None or self.group_seeds:
+            self._check_groups()
+
+    def _check_groups(self) -> None:
+        if bool(self.group_number) != bool(self.group_seeds):
+            raise ConfigError("--group-seeds and a --group other than 0 must be given together")
+        if self.group_number and (self.machines or self.leader_tasks):
+            raise ConfigError("typed machines and leader tasks can run only in group 0")
+        if self.password is not None and not self.has_secret:
+            raise ConfigError("groups with a password also need --cluster-secret-file")
+        if (self.tls_port or self.tls_cluster) and not (
+            self.tls_port == self.port and self.tls_ca_cert_file
+        ):
+            raise ConfigError(
+                "groups reach each other at the port of -a, so with TLS they need "
+                f"--tls-port {self.port} and --tls-ca-cert-file"
+            )
 
     def check_security(self) -> None:
         """Raise ConfigError if the settings for TLS and the secret do not fit together."""

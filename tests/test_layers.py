@@ -39,14 +39,18 @@ LAW: dict[str, set[str]] = {
     "worker": GROUND
     | {"future", "protocol", "rdb", "security"}
     | {"_dice", "_digest", "_elements", "_entry", "_glob", "_hll", "_lua", "_memory", "_ranks"}
-    | {"_resp"},
+    | {"_resp", "_routing"},
+    "sharding": GROUND  # `serving` gives it a `Replica`
+    | {"client", "future", "protocol", "rdb", "security", "storage", "worker"}
+    | {"_entry", "_resp", "_routing"},
     "serving": GROUND
+    | {"sharding"}
     | {"common", "future", "link", "security", "storage", "worker", "protocol", "rdb", "_system"}
     | CODECS,
     "machines": GROUND | {"future", "protocol", "worker", "_digest", "_elements", "_entry"},
     "ready": {"errors", "machines"},  # as any program could write them
     "tasks": {"errors", "future", "machines"},
-    "client": GROUND | {"future", "machines", "_resp"},
+    "client": GROUND | {"future", "machines", "_resp", "_routing"},
     "peer": {"address"},
     "web": {"address", "future", "errors", "limits", "version"},  # asks its node for facts
     "life": {"address", "errors", "machines", "serving", "settings", "tasks", "web", "worker"},
@@ -58,14 +62,15 @@ LAW: dict[str, set[str]] = {
     "resp": {"protocol"},
     "recover": GROUND | {"consensus", "storage"},
     "moving": GROUND  # drives clusters from outside, but for `restore`
-    | {"client", "rdb", "serving", "storage", "worker", "_rdb", "_resp"},
+    | {"client", "rdb", "serving", "sharding", "storage", "worker", "_rdb", "_resp", "_routing"},
     "bench": {"errors", "version", "raft"},  # drives programs from outside
     "replay": GROUND
     | {"machines", "node", "serving", "storage", "worker", "_digest", "_entry", "_resp"},
     "testing": GROUND  # for tests of programs: nothing imports it
     | {"future", "machines", "node", "replay", "serving", "storage", "worker", "_entry"},
     "versions": {"client", "errors", "moving", "replay"},
-    "cli": GROUND | {"bench", "moving", "raft", "recover", "replay", "storage", "versions"},
+    "cli": GROUND
+    | {"bench", "moving", "raft", "recover", "replay", "sharding", "storage", "versions"},
     "run_raft": {"cli"},
     "__main__": {"cli"},
     "__init__": GROUND | {"future", "machines", "node", "raft", "resp", "protocol"},

@@ -54,6 +54,8 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
     "slow_us": [("-1", -1), ("0", 0), ("5000", 5000)],
     "slow_log_max": [("0", 0), ("1000", 1000)],
     "latency_ms": [("100", 100)],
+    "group_count": [("4", 4)],
+    "group_number": [("0", 0)],
     "http": [
         ("127.0.0.1:8010", "127.0.0.1:8010"),
         (":8010", "127.0.0.1:8010"),
@@ -88,6 +90,9 @@ BAD: dict[str, list[str]] = {
     "slow_us": ["-2", "x"],
     "slow_log_max": ["-1", "10001"],
     "latency_ms": ["-1", "x"],
+    "group_count": ["0", "65"],
+    "group_number": ["-1", "64"],
+    "group_seeds": ["", "a:1,b"],
     "http": ["8010", "127.0.0.1:http", "127.0.0.1:0"],
 }
 SWITCHES = {
@@ -98,7 +103,8 @@ SWITCHES = {
 
 def test_every_setting_is_tried_here() -> None:
     files = {"password_file", "tls_key_pass_file"}  # in test_passwords.py
-    assert GOOD.keys() | SWITCHES | files == SETTINGS.keys()
+    paired = {"group_seeds"}  # valid only with a group; in sharding/
+    assert GOOD.keys() | SWITCHES | files | paired == SETTINGS.keys()
 
 
 def parse(name: str, text: str) -> argparse.Namespace:

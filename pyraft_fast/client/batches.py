@@ -7,15 +7,17 @@ from collections.abc import Sequence
 from typing import Any
 
 from pyraft_fast.client.failures import failure_of
-from pyraft_fast.client.rules import READ, Errand, encode_checked
+from pyraft_fast.client.groups import guess_slot
+from pyraft_fast.client.rules import READ, Cluster, Errand, encode_checked
 from pyraft_fast.client.threads import Client
-from pyraft_fast.errors import SURELY_NOT, RaftException, ReplyError, Uncertain
+from pyraft_fast.errors import SURELY_NOT, Moved, RaftException, ReplyError, Uncertain
 
 
 class Batches(Client):
     """A client whose `batch` may run each command more than once.
 
-    Use it only for idempotent commands, such as RESTORE with REPLACE.
+    Use it only for idempotent commands, such as RESTORE with REPLACE. A command's first
+    argument, if it has one, must be its key.
     """
 
     def batch(self, commands: Sequence[Sequence[Any]]) -> list[Any]:
@@ -27,28 +29,45 @@ class Batches(Client):
         left = list(range(len(commands)))
         errand = Errand(self._cluster, commands[0][:1], READ, time.monotonic(), self.timeout)
         while left:
-            member = self._cluster.current
+            group, chosen = self._next_group(commands, left, errand)
+            member = group.current
             failure: BaseException | None = None
             try:
-                replies = self._exchange([commands[at] for at in left], errand)
+                replies = self._exchange(group, [commands[at] for at in chosen], errand)
             except (OSError, RaftException) as error:
                 failure = error
             else:
-                again = []
-                for at, reply in zip(left, replies, strict=True):
+                done = set(chosen)
+                for at, reply in zip(chosen, replies, strict=True):
                     answers[at] = reply
                     if isinstance(reply, ReplyError):
                         answers[at] = said = failure_of(reply, self._cluster.failures)
-                        if isinstance(said, (*SURELY_NOT, Uncertain)):
+                        if isinstance(said, Moved):
+                            self._cluster.map.moved(str(said))
+                        if isinstance(said, (*SURELY_NOT, Moved, Uncertain)):
                             failure = said
-                            again.append(at)
-                left = again
+                            done.remove(at)
+                left = [at for at in left if at not in done]
             if failure is not None:
                 time.sleep(errand.refused(failure, member, time.monotonic()))
         return answers
 
-    def _exchange(self, commands: Sequence[Sequence[Any]], errand: Errand) -> list[Any]:
-        line = self._line(errand.left(time.monotonic()))
+    def _next_group(
+        self, commands: Sequence[Sequence[Any]], left: list[int], errand: Errand
+    ) -> tuple[Cluster, list[int]]:
+        """Choose the group of the first command that is left, and all commands for that group."""
+        known = self._cluster.map
+        if not known.is_needed:
+            return errand.route(), left
+        errand.slot = guess_slot(commands[left[0]], 1)
+        group = errand.route()
+        owners = {at: known.group_of("", guess_slot(commands[at], 1)) for at in left}
+        return group, [at for at in left if owners[at] == group.number]
+
+    def _exchange(
+        self, group: Cluster, commands: Sequence[Sequence[Any]], errand: Errand
+    ) -> list[Any]:
+        line = self._line(group, errand.left(time.monotonic()))
         try:
             line.limit(min(self.silence, errand.left(time.monotonic())))
             line.send(b"".join(map(encode_checked, commands)))
@@ -56,5 +75,5 @@ class Batches(Client):
         except BaseException:
             self._drop(line)
             raise
-        self._free.append(line)
+        self._free[group].append(line)
         return replies

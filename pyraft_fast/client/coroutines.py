@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import ssl
 import time
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable, Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -184,6 +184,7 @@ class AsyncClient:
         reads: str | None = None,
         errors: Iterable[type[RaftException]] = (),
         tls: ssl.SSLContext | str | None = None,
+        group: int | None = None,
     ) -> None:
         self.timeout = timeout
         self.silence = silence
@@ -195,10 +196,11 @@ class AsyncClient:
             reads=reads,
             errors=errors,
             tls=tls,
+            group=group,
         )
         self._lines: set[Line] = set()  # every connection that may still be open
-        self._shared: Line | None = None
-        self._connecting = asyncio.Lock()
+        self._shared: dict[Cluster, Line] = {}  # by group
+        self._connecting: defaultdict[Cluster, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._places = asyncio.Semaphore(UNDER_WAY_MAX)
         self._tasks: set[asyncio.Task[None]] = set()  # machine calls in flight
         self._calls: dict[type[Machine], Calls] = {}
@@ -242,8 +244,8 @@ class AsyncClient:
     async def close(self) -> None:
         """End all sessions and connections. Writes in flight may still take effect."""
         with contextlib.suppress(OSError, RaftException):  # sessions also expire on their own
-            for farewell in [] if self._is_closed else self._cluster.farewell():
-                line = self._ready() or await self._line(CONNECT_SECONDS)
+            for group, farewell in [] if self._is_closed else self._cluster.farewells():
+                line = self._ready(group) or await self._line(group, CONNECT_SECONDS)
                 await within(CONNECT_SECONDS, line.ask(farewell)[0], "no answer")
         self._is_closed = True
         for line in self._lines:
@@ -292,9 +294,10 @@ class AsyncClient:
 
     async def _try(self, errand: Errand) -> float | None:
         """Make one attempt. Returns None when done, or the seconds to wait before the next."""
-        member = self._cluster.current
+        group = errand.route()
+        member = group.current
         try:
-            line = self._ready() or await self._line(errand.left(time.monotonic()))
+            line = self._ready(group) or await self._line(group, errand.left(time.monotonic()))
         except (OSError, RaftException) as error:
             return errand.refused(error, member, time.monotonic())
         try:
@@ -310,16 +313,17 @@ class AsyncClient:
 
     async def _wait(self, errand: Errand) -> float | None:
         """Like `_try` for a blocking command, with health checks while the node is silent."""
-        member = self._cluster.current
+        group = errand.route()
+        member = group.current
         try:
             left = errand.left(time.monotonic())
-            line = await within(left, self._connect(member, 0), "no connection")
+            line = await within(left, self._connect(group, member, 0), "no connection")
         except (OSError, RaftException) as error:
             return errand.refused(error, member, time.monotonic())
         try:
             answer = line.ask(errand.frame(time.monotonic()))[0]
             while not (await asyncio.wait([answer], timeout=self.silence))[0]:
-                if not await self._is_well(member):
+                if not await self._is_well(group, member):
                     raise TimeoutError(f"no answer within {self.silence:g} s")
                 errand.goes_on(time.monotonic())
             reply = answer.result()
@@ -331,46 +335,46 @@ class AsyncClient:
 
     # Connections
 
-    def _ready(self) -> Line | None:
+    def _ready(self, group: Cluster) -> Line | None:
         """The shared connection, if it is open and goes to the current member."""
-        line = self._shared
-        is_ready = line is not None and line.is_open and line.member == self._cluster.current
+        line = self._shared.get(group)
+        is_ready = line is not None and line.is_open and line.member == group.current
         return line if is_ready else None
 
-    async def _line(self, seconds: float) -> Line:
+    async def _line(self, group: Cluster, seconds: float) -> Line:
         """Open the shared connection. One caller connects while the others wait."""
-        return await within(seconds, self._share(), "no connection")
+        return await within(seconds, self._share(group), "no connection")
 
-    async def _share(self) -> Line:
-        async with self._connecting:
-            line = self._ready()
+    async def _share(self, group: Cluster) -> Line:
+        async with self._connecting[group]:
+            line = self._ready(group)
             if line is None:
-                if self._shared is not None:
-                    self._shared.finish()
-                line = await self._connect(self._cluster.current, self.silence)
-                self._shared = line
+                if group in self._shared:
+                    self._shared[group].finish()
+                line = await self._connect(group, group.current, self.silence)
+                self._shared[group] = line
         return line
 
-    async def _connect(self, member: Address, silence: float) -> Line:
+    async def _connect(self, group: Cluster, member: Address, silence: float) -> Line:
         line = await Line.open(member, silence, CONNECT_SECONDS, self._cluster.context)
         self._lines = {one for one in self._lines if one.is_open} | {line}
         try:
             if self._is_closed:
                 raise ConnectionResetError("this client is closed")
-            greeting, count = self._cluster.greeting
+            greeting, count = group.greeting
             sent = time.monotonic()
             greeted = asyncio.gather(*line.ask(greeting, count))
             replies = await within(self.silence, greeted, "no answer")
-            self._cluster.greeted(replies, sent, time.monotonic())
+            group.greeted(replies, sent, time.monotonic())
         except BaseException:
             line.close()
             raise
         return line
 
-    async def _is_well(self, member: Address) -> bool:
+    async def _is_well(self, group: Cluster, member: Address) -> bool:
         """Whether a silent node still serves new connections."""
         try:
-            (await self._connect(member, self.silence)).close()
+            (await self._connect(group, member, self.silence)).close()
         except (OSError, RaftException):
             return False
         return True

@@ -18,6 +18,7 @@ def _ours() -> dict[str, type[RaftException]]:
     for one in vars(errors).values():
         if isinstance(one, type) and issubclass(one, RaftException) and "code" in vars(one):
             known[one.code] = one
+    del known[errors.Ask.code], known[errors.Moved.code]  # programs may use these codes, too
     return {**known, RaftException.code: CommandError}
 
 
@@ -55,6 +56,8 @@ def failure_of(reply: ReplyError, known: Failures, module: str = "") -> RaftExce
 def _find_class(code: str, module: str) -> type[RaftException] | None:
     """The imported class that declares this code. If there are several, the one in `module`."""
     found = {one for one in _subclasses(RaftException) if vars(one).get("code") == code}
+    if len(found) > 1:
+        found -= {errors.Ask, errors.Moved}
     if len(found) > 1:
         home = sys.modules.get(module)
         found = {one for one in found if getattr(home, one.__name__, None) is one}

@@ -9,6 +9,9 @@ TRYAGAIN, CLUSTERDOWN and LOADING mean that the attempt had no effect. After UNC
 connection, resending the write reveals its outcome. A write may take effect only in the first part
 of its timeout, which leaves the client time to learn that a late one was refused.
 
+With several groups, each has a `Cluster` of its own, since it has its own members and clock. A
+write that is redirected keeps its session and number, which have moved along with its slot.
+
 Nothing here does I/O or reads a clock. Callers pass `now`, in seconds of a monotonic clock.
 """
 
@@ -19,17 +22,19 @@ import secrets
 import ssl
 from collections.abc import Iterable, Sequence
 from copy import copy
-from itertools import count
+from itertools import chain, count
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._resp import encode_command
 from pyraft_fast.address import Address
 from pyraft_fast.client.addresses import read_members
 from pyraft_fast.client.failures import OURS, failure_of, failures_with
+from pyraft_fast.client.groups import MACHINE, GroupMap, guess_slot, redirection
 from pyraft_fast.errors import (
     SURELY_NOT,
     ClusterDown,
     CommandError,
+    Moved,
     NoPerm,
     RaftException,
     ReplyError,
@@ -48,11 +53,13 @@ PAUSE_SECONDS: Final = 0.02  # backoff once all members have failed; doubles eac
 PAUSE_SECONDS_MAX: Final = 0.5
 UNPINNED_SECONDS: Final = 1.0  # how long we remember that a member knows no pinned names
 SLOTS: Final = ["CLUSTER", "SLOTS"]
+GROUPS: Final = ["RAFT.GROUPS"]
+CLOCK_MARGIN_SECONDS: Final = 5.0  # by which two measurements of a clock may differ
 ENDED_AT_ONCE: Final = 1000  # sessions in one command
 # These commands apply to one connection or node, but a client uses several.
 REFUSED: Final = frozenset(
     {
-        "auth", "client", "discard", "exec", "hello", "monitor", "multi",
+        "auth", "client", "discard", "exec", "hello", "monitor", "multi", "raft.link",
         "psubscribe", "punsubscribe", "quit", "raft.once", "raft.end", "reset", "select",
         "shutdown", "ssubscribe", "subscribe", "sunsubscribe", "unsubscribe", "unwatch", "watch",
     }
@@ -67,6 +74,7 @@ class Kind(NamedTuple):
     waits: bool = False  # it may block indefinitely
     module: str = ""  # where its machine is defined
     pinned: str = ""  # its name with the caller's version of the machine, as in "prices.add@2"
+    key_at: int = 0  # the position of its first key, if that is fixed
 
 
 READ: Final = Kind(is_read=True)
@@ -96,12 +104,13 @@ def _size(word: Any) -> int:
 class Session:
     """A numbered sequence of writes, one at a time; see `worker.commands.once`."""
 
-    __slots__ = ("name", "number", "until_ms")
+    __slots__ = ("name", "number", "until", "until_ms")
 
     def __init__(self, name: str) -> None:
         self.name = name
         self.number = 0  # of the newest write
         self.until_ms = 0  # that write's deadline, by the cluster's clock
+        self.until = 0.0  # and by ours
 
 
 class Cluster:
@@ -117,6 +126,7 @@ class Cluster:
         reads: str | None = None,
         errors: Iterable[type[RaftException]] = (),
         tls: ssl.SSLContext | str | None = None,
+        group: int | None = None,
     ) -> None:
         named = read_members(members, tls)
         user = named.user or user
@@ -140,18 +150,39 @@ class Cluster:
         ]
         self._ahead_ms = 0.0  # how far the cluster's clock is ahead of `now`
         self._clock_seconds = float("inf")  # round trip of that measurement
+        self.map = GroupMap(group)
+        self.number: int | None = None  # of the group that this stands for
         self._forget()
 
     def _forget(self) -> None:
         self._token = secrets.token_urlsafe(12)
         self._names = count(1)
         self._sessions: list[Session] = []  # idle sessions
+        self._groups: dict[int | None, Cluster] = {}
 
     def twin(self) -> Cluster:
         """A copy with its own sessions, for a forked process."""
         other = copy(self)
         other._forget()
         return other
+
+    def group(self, name: str, slot: int | None) -> Cluster:
+        """Where a command goes. The result without a number only serves to fetch the map."""
+        if not self.map.is_needed:
+            return self
+        number, known = self.map.group_of(name, slot), self.map.members
+        group = self._groups.get(number)
+        if group is None:
+            group = copy(self)
+            group.number, group._clock_seconds = number, float("inf")
+            group._greeting = [GROUPS if words == SLOTS else words for words in self._greeting]
+            group.current = self.current if number is None else known.get(number, self._given)[0]
+            group = self._groups.setdefault(number, group)
+        if number is None:
+            group.members = list(dict.fromkeys(chain(self._given, *known.values())))
+        else:
+            group.members = known.get(number, group.members)
+        return group
 
     # Connections
 
@@ -162,6 +193,10 @@ class Cluster:
 
     def greeted(self, replies: Sequence[Any], sent: float, received: float) -> None:
         """Process the handshake's replies and timing. Raises RaftException if it was refused."""
+        if isinstance(replies[0], dict):
+            self.map.is_needed = replies[0].get("mode") == "cluster"
+            if self.map.is_needed != (GROUPS in self._greeting):
+                raise TryAgain(f"the node is in {replies[0].get('mode')} mode")
         for words, reply in zip(self._greeting, replies, strict=True):
             if isinstance(reply, ReplyError):
                 if words == SLOTS and reply.code == NoPerm.code:
@@ -169,8 +204,13 @@ class Cluster:
                 if words == ["RAFT.CLOCK"] and reply.code == "ERR":
                     raise TryAgain("its release is too old for this client")
                 raise failure_of(reply, self.failures)
+        self.kinds.clear()  # the program may have been upgraded
+        if GROUPS in self._greeting:
+            if self.map.learn(replies[4]) != self.number or self.number is None:
+                raise TryAgain("it is not known to be in the right group")
+            self._look_at_clock(replies[2], sent, received)
+            return
         self._look_at_clock(replies[2], sent, received)
-        self.kinds = {}  # the program may have been upgraded
         slots = [] if isinstance(replies[4], ReplyError) else replies[4][0][2:]
         found = [Address(node[0], node[1]) for node in slots if node[0]]
         if self.context is not None and not self._ports(found) & self._ports(self._given):
@@ -198,6 +238,8 @@ class Cluster:
             members = self.members
             at = members.index(member) + 1 if member in members else 0
             self.current = members[at % len(members)]
+            if at == len(members) and self.number is not None:
+                self.map.doubted.add(self.number)  # it may have other members by now, or be gone
 
     # Commands
 
@@ -217,7 +259,10 @@ class Cluster:
         if described is None:
             return READ  # a node will say that it is unknown
         flags = described[2]
-        kind = self.kinds[name] = Kind("write" in flags, "readonly" in flags, "blocking" in flags)
+        # Groups share functions by themselves, and accept the same change twice.
+        is_write = "write" in flags and not (self.map.is_needed and name.lower() == "function")
+        kind = Kind(is_write, "readonly" in flags, "blocking" in flags, key_at=described[3])
+        self.kinds[name] = kind
         return kind
 
     def take_session(self) -> Session:
@@ -230,6 +275,19 @@ class Cluster:
     def free_session(self, session: Session) -> None:
         """Return a session whose write was answered or abandoned."""
         self._sessions.append(session)
+
+    def farewells(self) -> list[tuple[Cluster, bytes]]:
+        """The commands that end all sessions, each with the group to send it to."""
+        if not self.map.is_needed:
+            return [(self, command) for command in self.farewell()]
+        sessions, self._sessions, found = self._sessions, [], []
+        for number, group in list(self._groups.items()):
+            if number in self.map.members and group._clock_seconds < float("inf"):
+                for session in sessions:
+                    session.until_ms = group.clock_ms(session.until + CLOCK_MARGIN_SECONDS)
+                group._sessions = sessions
+                found += [(group, command) for command in group.farewell()]
+        return found
 
     def farewell(self) -> list[bytes]:
         """The commands that end all sessions."""
@@ -248,14 +306,16 @@ class Errand:
     """One command and its retries."""
 
     __slots__ = (
-        "_cluster", "_has_doubts", "_last", "_seconds", "_session", "_tries", "_words", "answer",
-        "deadline", "kind",
+        "_cluster", "_group", "_has_doubts", "_last", "_moved", "_seconds", "_session", "_tries",
+        "_words", "answer", "deadline", "kind", "slot",
     )  # fmt: skip
 
     def __init__(
         self, cluster: Cluster, words: Sequence[Any], kind: Kind, now: float, seconds: float
     ) -> None:
-        self._cluster = cluster
+        self._cluster = self._group = cluster
+        self.slot: int | None = None
+        self._moved: ReplyError | None = None  # from a cluster that was not known to have groups
         self._words = words
         self.kind = kind
         self.answer: Any = None
@@ -268,19 +328,32 @@ class Errand:
         if kind.is_write:
             self._session = cluster.take_session()
             self._session.number += 1
-            self._session.until_ms = 0
+            self._session.until = self._session.until_ms = 0
+
+    def route(self) -> Cluster:
+        """Choose the group for the next attempt. Raises RaftException."""
+        if self._moved is not None and not self._cluster.map.is_needed:
+            raise failure_of(self._moved, self._cluster.failures, self.kind.module)  # a script's
+        if self._cluster.map.is_needed or self._group is not self._cluster:
+            if self.slot is None:
+                self.slot = guess_slot(self._words, self.kind.key_at)
+            before, self._group = self._group, self._cluster.group(str(self._words[0]), self.slot)
+            if self._session is not None and self._group is not before:
+                self._session.until_ms = 0
+        return self._group
 
     def frame(self, now: float) -> bytes:
         """The bytes to send. A write keeps its first deadline; a blocking one gets a new one."""
-        cluster, session = self._cluster, self._session
+        cluster, session = self._group, self._session
         words, pinned = self._words, self.kind.pinned
         if pinned and cluster.unpinned_until.get((cluster.current, pinned), now) <= now:
             words = [pinned, *words[1:]]
         if session is None:
             return encode_checked(words)
+        if self.kind.waits or not session.until:
+            session.until = now + SHARE * (self.deadline - now)
         if self.kind.waits or not session.until_ms:
-            until = now + SHARE * (self.deadline - now)
-            session.until_ms = self._cluster.clock_ms(until)
+            session.until_ms = cluster.clock_ms(session.until)
         return encode_checked(["RAFT.ONCE", session.name, session.number, session.until_ms, *words])
 
     def left(self, now: float) -> float:
@@ -312,6 +385,13 @@ class Errand:
             if now >= self.deadline:
                 raise self._over(member)
             return 0.0
+        if self._group.number and str(reply).startswith("ASK 0 "):
+            self.slot = MACHINE
+            return self.refused(Moved(str(reply)), member, now)
+        if (moved := redirection(reply)) is not None:
+            self._moved = reply if self._group is self._cluster else None
+            self.slot = self._cluster.map.moved(str(moved))
+            return self.refused(moved, member, now)
         error = failure_of(reply, self._cluster.failures, self.kind.module)
         if reply.code not in OURS:  # the program's errors are final, whatever they extend
             raise error
@@ -330,12 +410,13 @@ class Errand:
 
     def refused(self, error: BaseException, member: Address, now: float) -> float:
         """Like `took`, for an attempt that had no effect. Raises errors that no retry can fix."""
-        if isinstance(error, RaftException) and not isinstance(error, (*SURELY_NOT, Uncertain)):
+        if isinstance(error, (*SURELY_NOT, Uncertain)) or not isinstance(error, RaftException):
+            self._group.leave(member)
+        elif not isinstance(error, Moved):
             raise error
-        self._cluster.leave(member)
         self._last = error
         self._tries += 1
-        rounds = self._tries - len(self._cluster.members)
+        rounds = self._tries - len(self._group.members)
         pause = 0.0
         if rounds >= 0:
             longest = min(PAUSE_SECONDS_MAX, PAUSE_SECONDS * 2 ** min(rounds, 10))

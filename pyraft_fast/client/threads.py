@@ -6,6 +6,7 @@ import contextlib
 import os
 import ssl
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -14,6 +15,7 @@ from pyraft_fast.address import Address
 from pyraft_fast.client.line import Line
 from pyraft_fast.client.rules import (
     CONNECT_SECONDS,
+    GROUPS,
     READ,
     SILENCE_SECONDS,
     TIMEOUT_SECONDS,
@@ -43,6 +45,7 @@ class Client:
     - `reads`: a read level as for `--reads`. The default is the node's.
     - `errors`: the classes to raise if several of the program's errors have the same `code`.
     - `tls`: a file of CA certificates or an SSL context, for nodes that use TLS.
+    - `group`: in a cluster of several groups, the one that gets commands without keys.
     """
 
     def __init__(
@@ -57,6 +60,7 @@ class Client:
         reads: str | None = None,
         errors: Iterable[type[RaftException]] = (),
         tls: ssl.SSLContext | str | None = None,
+        group: int | None = None,
     ) -> None:
         self.timeout = timeout
         self.silence = silence
@@ -68,9 +72,10 @@ class Client:
             reads=reads,
             errors=errors,
             tls=tls,
+            group=group,
         )
         self._lines: set[Line] = set()  # all connections
-        self._free: list[Line] = []  # idle connections
+        self._free: defaultdict[Cluster, list[Line]] = defaultdict(list)  # idle ones, by group
         self._calls: dict[type[Machine], Any] = {}
         self._only: Address | None = None  # set by `stay`
         self._is_closed = False
@@ -102,17 +107,25 @@ class Client:
 
         return Waiting(lambda kind: None, asking(machine, send))[machine]
 
+    def groups(self) -> list[int]:
+        """The numbers of the cluster's groups; empty if it is not divided into groups."""
+        self._run(("RAFT.CLOCK",), READ, None)
+        if not self._cluster.map.is_needed:
+            return []
+        return [one["group"] for one in self._run(GROUPS, READ, None)]
+
     def stay(self) -> None:
         """Stop failing over: send all further commands, and retries, to the current member."""
-        self._only = self._cluster.current
+        self._cluster.map.stays_home = True
+        self._only = self._cluster.group("", None).current
 
     def close(self) -> None:
         """End all sessions and connections. Writes in flight may still take effect."""
         if self._is_closed or self._pid != os.getpid():
             return
         with contextlib.suppress(OSError, RaftException):  # sessions also expire on their own
-            for farewell in self._cluster.farewell():
-                line = self._line(CONNECT_SECONDS)
+            for group, farewell in self._cluster.farewells():
+                line = self._line(group, CONNECT_SECONDS)
                 try:
                     line.limit(CONNECT_SECONDS)
                     line.send(farewell)
@@ -122,8 +135,9 @@ class Client:
         self._is_closed = True
         for line in list(self._lines):
             line.end()
-        while self._free:
-            self._drop(self._free.pop())
+        for free in list(self._free.values()):
+            while free:
+                self._drop(free.pop())
 
     def __enter__(self) -> Self:
         return self
@@ -157,15 +171,16 @@ class Client:
 
     def _try(self, errand: Errand) -> float | None:
         """Make one attempt. Returns None when done, or the seconds to wait before the next."""
-        member = self._only or self._cluster.current
+        group = errand.route()
+        member = self._only or group.current
         try:
-            line = self._line(errand.left(time.monotonic()))
+            line = self._line(group, errand.left(time.monotonic()))
         except (OSError, RaftException) as error:
             return errand.refused(error, member, time.monotonic())
         try:
             line.limit(min(self.silence, errand.left(time.monotonic())))
             line.send(errand.frame(time.monotonic()))
-            reply = self._receive(line, errand)
+            reply = self._receive(group, line, errand)
         except OSError as error:
             self._drop(line)
             return errand.lost(error, line.member, time.monotonic())
@@ -175,50 +190,50 @@ class Client:
         if self._is_closed:
             self._drop(line)
         else:
-            self._free.append(line)
+            self._free[group].append(line)
         return errand.took(reply, line.member, time.monotonic())
 
-    def _receive(self, line: Line, errand: Errand) -> Any:
+    def _receive(self, group: Cluster, line: Line, errand: Errand) -> Any:
         while True:
             try:
                 return line.receive(1)[0]
             except TimeoutError:
-                if not (errand.kind.waits and self._is_well(line.member)):
+                if not (errand.kind.waits and self._is_well(group, line.member)):
                     raise
                 errand.goes_on(time.monotonic())
 
     # Connections
 
-    def _line(self, seconds: float) -> Line:
+    def _line(self, group: Cluster, seconds: float) -> Line:
         """An idle or new connection to the current member."""
-        member = self._only or self._cluster.current
+        member = self._only or group.current
         with contextlib.suppress(IndexError):
             while True:
-                line = self._free.pop()
+                line = self._free[group].pop()
                 if line.member == member and line.is_quiet():
                     return line
                 self._drop(line)
-        return self._connect(member, seconds)
+        return self._connect(group, member, seconds)
 
-    def _connect(self, member: Address, seconds: float) -> Line:
+    def _connect(self, group: Cluster, member: Address, seconds: float) -> Line:
         line = Line(member, min(CONNECT_SECONDS, seconds), self._cluster.context)
         self._lines.add(line)
         try:
             line.limit(min(self.silence, seconds))
-            greeting, count = self._cluster.greeting
+            greeting, count = group.greeting
             sent = time.monotonic()
             line.send(greeting)
             replies = line.receive(count)
-            self._cluster.greeted(replies, sent, time.monotonic())
+            group.greeted(replies, sent, time.monotonic())
         except BaseException:
             self._drop(line)
             raise
         return line
 
-    def _is_well(self, member: Address) -> bool:
+    def _is_well(self, group: Cluster, member: Address) -> bool:
         """Whether a silent node still serves new connections."""
         try:
-            self._drop(self._connect(member, self.silence))
+            self._drop(self._connect(group, member, self.silence))
         except (OSError, RaftException):
             return False
         return True
@@ -231,6 +246,6 @@ class Client:
         """After a fork, drop the sessions and connections that belong to the parent."""
         for line in self._lines:
             line.close()
-        self._lines, self._free = set(), []
+        self._lines, self._free = set(), defaultdict(list)
         self._cluster = self._cluster.twin()
         self._pid = os.getpid()

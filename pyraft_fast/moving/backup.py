@@ -10,12 +10,15 @@ import argparse
 import contextlib
 import os
 import sys
+import tempfile
 import time
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Final, TextIO
 
 from pyraft_fast.client.threads import Client
 from pyraft_fast.errors import ConfigError, RaftException, StorageError
+from pyraft_fast.limits import MIB
 from pyraft_fast.moving.connecting import (
     ADDRESS_HELP,
     Parser,
@@ -25,6 +28,7 @@ from pyraft_fast.moving.connecting import (
 )
 from pyraft_fast.moving.inputs import unpacked
 from pyraft_fast.moving.progress import Progress, size_of
+from pyraft_fast.sharding.backups import merge
 from pyraft_fast.storage.disk import OS_DISK, failed
 from pyraft_fast.storage.names import TEMPORARY
 from pyraft_fast.storage.snapshot import Meta, verify_snapshot
@@ -62,9 +66,14 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
         raise ConfigError("name the cluster, then the file: pyraft-fast backup ADDRESS FILE")
     if args.file == PIPE and sys.stdout.isatty():
         raise ConfigError("standard output is a terminal; name a file, or use a pipe")
-    client = Client(args.address, **client_options(args))
+    connect = partial(Client, args.address, **client_options(args))
+    client = connect()
     with explained(), Progress(err) as progress, client:
-        pieces = fetch(client, progress)
+        if groups := client.groups():
+            beside = None if args.file == PIPE else os.path.dirname(args.file) or "."
+            pieces = fetch_groups([connect(group=group) for group in groups], progress, beside)
+        else:
+            pieces = fetch(client, progress)
         if args.file == PIPE:
             for piece in pieces:
                 sys.stdout.buffer.write(piece)
@@ -116,6 +125,21 @@ def fetch(client: Client, progress: Progress) -> Iterator[bytes]:
     # Reading at the end closes the file on the node, so a retry of this request finds no backup.
     with contextlib.suppress(RaftException):
         client.command("RAFT.BACKUP", name, offset)
+
+
+def fetch_groups(clients: list[Client], progress: Progress, beside: str | None) -> Iterator[bytes]:
+    """Like `fetch`, with a client for each group. Temporary files go into the folder `beside`."""
+    with tempfile.TemporaryDirectory(prefix="pyraft-fast-", dir=beside) as folder:
+        *parts, whole = (os.path.join(folder, str(at)) for at in range(len(clients) + 1))
+        for client, part in zip(clients, parts, strict=True):
+            with client:
+                write_file(part, fetch(client, progress))
+        progress.show("merging the groups")
+        merge(parts, whole)
+        for part in parts:
+            os.unlink(part)
+        with open(whole, "rb") as file:
+            yield from iter(partial(file.read, MIB), b"")
 
 
 def write_file(path: str, pieces: Iterator[bytes]) -> Meta:

@@ -18,6 +18,7 @@ from pyraft_fast.moving.target import Target
 from pyraft_fast.rdb.files import CHECK_BYTES, HEAD_BYTES, NAMES, Entry, Key, Library, read_file
 from pyraft_fast.rdb.payload import dump_libraries
 from pyraft_fast.rdb.reader import Reader
+from pyraft_fast.sharding.backups import refuse_part
 from pyraft_fast.storage import snapshot
 from pyraft_fast.worker.acl.users import STORE as USERS
 from pyraft_fast.worker.commands.dumping import rdb_entries
@@ -141,7 +142,7 @@ def _copy_backup(path: str, target: Target, show: Show) -> None:
     meta = snapshot.verify_snapshot(path)
     shift_ms = read_agreement(meta.agreement).shift_ms if meta.agreement else 0
     stores, scripts = [], []
-    for item in snapshot.read_items(path):
+    for item in refuse_part(path, snapshot.read_items(path)):
         if item.code == codes.DATABASE:
             stores.append(item.key)
         elif item.code == codes.SCRIPT:
@@ -151,6 +152,7 @@ def _copy_backup(path: str, target: Target, show: Show) -> None:
         if isinstance(store, str) and store not in (SESSIONS, ANSWERS):  # of no use elsewhere
             what = "users" if store == USERS else "the state of machines"
             target.refuse(0, f"({store})", f"only `restore` brings back {what}")
-    for script in scripts:
-        target.client(0).command("SCRIPT", "LOAD", script)
+    for client in target.each_group(0):
+        for script in scripts:
+            client.command("SCRIPT", "LOAD", script)
     _send(rdb_entries(_counted(snapshot.read_items(path), meta.keys, show), shift_ms), target)

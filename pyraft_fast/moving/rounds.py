@@ -102,13 +102,12 @@ class Copier:
             raise CommandError(f"{self._source.place} has no keys, so none are removed here")
         removed = 0
         for database, seen in self._seen.items():
-            client = self._target.client(database)
-            others, cursor = [], "0"
-            while True:
-                cursor, keys = client.command("SCAN", cursor, "COUNT", SCAN_COUNT)
-                others += [key for key in keys if key not in seen.checks]
-                if cursor == "0":
-                    break
+            others = []
+            for client in self._target.each_group(database):
+                cursor = None
+                while cursor != "0":
+                    cursor, keys = client.command("SCAN", cursor or 0, "COUNT", SCAN_COUNT)
+                    others += [key for key in keys if key not in seen.checks]
             for key in others:
                 self._target.send(database, ["DEL", key])
             removed += len(others)

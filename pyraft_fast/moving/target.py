@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from itertools import count
 from typing import Any, Final
 
+from pyraft_fast._routing import slot_of
 from pyraft_fast.client.batches import Batches
 from pyraft_fast.errors import CommandError, NoPerm, OutOfMemory, RaftException
 from pyraft_fast.limits import COMMAND_BYTES_MAX, KIB, MIB
@@ -54,6 +56,15 @@ class Target:
                 self._members, database=database, **self._options
             )
         return client
+
+    def each_group(self, database: int) -> Iterator[Batches]:
+        """Yield a client for each group, for commands that have no key."""
+        groups = self.client(database).groups()
+        if not groups:
+            yield self.client(database)
+        for group in groups:
+            with Batches(self._members, database=database, group=group, **self._options) as client:
+                yield client
 
     def check_databases(self, databases: Iterable[int]) -> None:
         """Raise RaftException unless the cluster is reachable and has all these databases."""
@@ -142,6 +153,9 @@ class Target:
         """Build a value under a staging key and rename it, so that readers never see half of it."""
         self.flush()
         client, staging = self.client(database), key + STAGING_SUFFIX
+        if client.groups():  # RENAME needs both keys in one slot
+            names = (f"{key}{STAGING_SUFFIX}:{number}" for number in count())
+            staging = next(name for name in names if slot_of(name) == slot_of(key))
         try:
             if not any(_build(client, staging, value) for _ in range(BUILD_ATTEMPTS)):
                 raise CommandError("the cluster did not keep all of its elements")

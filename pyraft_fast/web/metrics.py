@@ -62,6 +62,15 @@ def _credentials(name: str, convert: Callable[[Any], float] = float) -> Callable
     return read
 
 
+def _groups(name: str) -> Callable[[Facts], Samples]:
+    """Return a reader for one number per group."""
+
+    def read(facts: Facts) -> Samples:
+        return [((str(one["group"]),), int(one[name])) for one in facts.get("groups", ())]
+
+    return read
+
+
 def _errors(facts: Facts) -> Samples:
     found: dict[str, int] = {}
     for tally in (*dict(facts["tallies"]).values(), *facts["other_tallies"]):
@@ -296,6 +305,19 @@ MEASURES: Final = (
     Measure(
         "pyraft_handlers_failed_total", COUNTER, "Exceptions raised by the program's handlers.",
         _fact("handlers_failed"),
+    ),
+    Measure("pyraft_group_slots", GAUGE, "Slots of each group.", _groups("slots"), ("group",)),
+    Measure(
+        "pyraft_group_up", GAUGE, "1 if a group has a leader and this node can reach it.",
+        _groups("up"), ("group",),
+    ),
+    Measure(
+        "pyraft_slot_moves", GAUGE, "Unfinished moves from and to this node's group.",
+        _fact("slot_moves"),
+    ),
+    Measure(
+        "pyraft_relay_dropped_total", COUNTER,
+        "Published messages that could not be passed to another group.", _fact("relay_dropped"),
     ),
 )  # fmt: skip
 

@@ -29,6 +29,7 @@ def status_of(facts: Mapping[str, Any], history: History) -> dict[str, Any]:
             "reads": facts["reads"],
         },
         "members": [_member(one, facts) for one in facts["members"]],
+        "groups": facts.get("groups", []),
         "voters": len(facts["voters"]),
         "log": {
             "committed": facts["commit_index"],
@@ -86,6 +87,8 @@ def _warnings(facts: Mapping[str, Any]) -> list[str]:
         found.append(f"Only {reached} of {len(facts['voters'])} voters can be reached.")
     if 0 < 0.9 * facts["maxmemory"] < facts["used_memory"] and not facts["evicts"]:
         found.append("Memory use is close to maxmemory, where writes are refused.")
+    silent = (one["group"] for one in facts.get("groups", ()) if not one["up"])
+    found += [f"Group {number} has no leader or cannot be reached." for number in silent]
     for one in facts["credentials"]:
         if one["problem"]:
             found.append(f"The {one['name']} could not be reloaded; the log says why.")

@@ -1,3 +1,6 @@
+from pyraft_fast._routing cimport Route
+
+
 cdef class Signature:
     cdef public str name
     cdef public Py_ssize_t least
@@ -9,6 +12,7 @@ cdef class Signature:
     cdef public object refusal
     cdef public object grows
     cdef public object carried
+    cdef public Route route
 
 
 cdef class Caller:
@@ -27,6 +31,7 @@ cdef class Caller:
 cdef class Gate:
     cdef public object clock
     cdef public object startup
+    cdef public object router
     cdef public object closed
     cdef public bint loading
     cdef public bint is_full

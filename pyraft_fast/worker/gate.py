@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
+from pyraft_fast._routing import Route
 from pyraft_fast.errors import Loading, NoAuth, OutOfMemory, RaftException
 from pyraft_fast.worker.table import unknown_command
 from pyraft_fast.worker.words import Words, arity_error
@@ -32,6 +33,7 @@ class Signature:
         self.grows: Callable[[Words], bool] | None = None  # whether it may take more memory
         # Finds the command that this one carries. It may raise RaftException.
         self.carried: Callable[[Words], tuple[Signature | None, Words]] | None = None
+        self.route: Route | None = None  # with several groups, the quick test of its slot
 
 
 class Caller:
@@ -68,6 +70,13 @@ class Startup(Protocol):
         """The error for all other commands, and how many seconds they wait before they get it."""
 
 
+class Routing(Protocol):
+    """The rules of a cluster with several groups; see `sharding.router`."""
+
+    def admit(self, caller: Caller, command: Signature, words: Words) -> Any: ...
+    def unknown(self, words: Words) -> RaftException | None: ...
+
+
 class Gate:
     """The state of a node that commands depend on. Only the serving loop changes it."""
 
@@ -78,6 +87,7 @@ class Gate:
         """Begin with no obstacle, as a node does at each start."""
         self.clock = clock
         self.startup: Startup | None = None
+        self.router: Routing | None = None
         self.closed: RaftException | None = None  # the node stops, or has left the cluster
         self.loading = False  # the data are incomplete
         self.is_full = False  # `maxmemory` is reached
@@ -96,6 +106,8 @@ class Gate:
         if not caller.is_authenticated and (command is None or not command.before_auth):
             return NoAuth("Authentication required.")
         if command is None or not command.least <= len(words) <= command.most:
+            if command is None and self.router is not None and caller.is_client:
+                return self.router.unknown(words) or caller.malformed(command, words)
             return caller.malformed(command, words)
         if command.refusal is not None:
             return command.refusal
@@ -109,6 +121,12 @@ class Gate:
             verdict = caller.denial(command, words)
             if verdict is not None:
                 return verdict
+        if self.router is not None and not (
+            command.route is not None and command.route.is_served(words)
+        ):
+            verdict = self.router.admit(caller, command, words)
+            if verdict is not None:
+                return verdict
         # A script in the log runs on every node. If node 2 refused its SET for lack of memory
         # and node 1 did not, their data would differ. So one node's state counts only below.
         if caller.is_nested:
@@ -118,12 +136,17 @@ class Gate:
                 if self.closed is not None:
                     return self.closed
                 if self.loading:
-                    return self._wait(caller, still_loading(), caller.wait_seconds)
+                    return self.wait(caller, still_loading(), caller.wait_seconds)
             if self.paused_until and caller.is_client and self._is_paused(command, words):
                 return WAIT
         if self.is_full and not caller.is_resuming and _may_grow(command, words):
             return out_of_memory()
         return None
+
+    @property
+    def mode(self) -> str:
+        """The kind of server that clients should expect, as in HELLO."""
+        return "standalone" if self.router is None else "cluster"
 
     def pause(self, seconds: float, pauses_all: bool) -> None:
         """Hold clients' writes, or all their commands. A pause in force is never weakened."""
@@ -142,13 +165,14 @@ class Gate:
         needs_cluster = command is None or command.write or (is_read and not caller.reads_locally)
         if not needs_cluster and startup.allows(words, is_read):
             return None
-        verdict = self.closed or self._wait(caller, *startup.refusal())
+        verdict = self.closed or self.wait(caller, *startup.refusal())
         # A transaction is refused as a whole, at EXEC. If we refused MULTI and caught up a moment
         # later, the commands behind it would run one by one.
         is_deferred = caller.is_queueing or (command is not None and command.name == "multi")
         return None if is_deferred and verdict is not WAIT else verdict
 
-    def _wait(self, caller: Caller, error: RaftException, seconds: float) -> Any:
+    def wait(self, caller: Caller, error: RaftException, seconds: float) -> Any:
+        """Return WAIT until the caller has waited for `seconds`, and then `error`."""
         now = self.clock()
         if not caller.deadline:
             caller.waits_since, caller.deadline = now, now + seconds

@@ -1,9 +1,10 @@
 """Instructions per command in the serving process of one node, counted by callgrind.
 
-    python -m tests.bench.instructions [DIR]
+    python -m tests.bench.instructions [DIR [FLAG ...]]
 
 DIR holds another build of the package to measure instead. Fifty clients send in lockstep while the
 node is suspended, so batches have the same size in every run, however busy the machine is.
+The flags go to the node: `. --group 0` includes the slot checks of a cluster with several groups.
 """
 
 import os
@@ -58,6 +59,7 @@ def main():
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         node = Node("1", folder)
         command = [*CALLGRIND, sys.executable, "-m", "pyraft_fast", "-i", "1", "-a", node.addr]
+        command += sys.argv[2:]
         env = {**os.environ, "PYTHONPATH": str(package), "PYTHONHASHSEED": "1"}
         process = stack.enter_context(subprocess.Popen(command, cwd=folder, env=env))
         stack.callback(process.kill)

@@ -201,6 +201,7 @@ def test_commands_need_the_rights_to_keys_that_they_need_in_redis(their: Any) ->
 
 
 ONLY_HERE = {"client|consistency", "client|no-touch", "client|setinfo"}
+ONLY_HERE |= {"cluster|cancelslotmigrations", "cluster|getslotmigrations", "cluster|migrateslots"}
 
 
 def test_every_subcommand_has_categories(their: Any) -> None:

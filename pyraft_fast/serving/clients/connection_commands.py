@@ -26,6 +26,7 @@ from pyraft_fast.serving.clients import (
 from pyraft_fast.serving.clients.transactions import Transaction
 from pyraft_fast.serving.replica.reads import Level
 from pyraft_fast.serving.replica.row import NOWHERE
+from pyraft_fast.sharding.commands import COMMANDS as LINKS
 from pyraft_fast.worker import base_worker
 from pyraft_fast.worker.acl.commands import COMMANDS as ACL
 from pyraft_fast.worker.admin.info import REDIS_VERSION
@@ -49,6 +50,7 @@ for _name in ("ping", "echo", "readonly", "readwrite"):  # these can run out of 
 
 COMMANDS.update(subscribing.COMMANDS)
 COMMANDS.update(monitoring.COMMANDS)
+COMMANDS.update(LINKS)
 COMMANDS.update(exporting.COMMANDS)
 
 Words = list[str]
@@ -81,7 +83,7 @@ def _greet(connection: Connection, words: Words) -> Map:
             "version": REDIS_VERSION,
             "proto": connection.proto,
             "id": connection.id,
-            "mode": "standalone",
+            "mode": connection.front.gate.mode,
             "role": "master",
             "modules": [],
         }

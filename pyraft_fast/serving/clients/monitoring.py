@@ -163,6 +163,8 @@ def monitor(connection: Connection, words: Words) -> Any:
 
 def show(connection: Connection, words: list[str]) -> None:
     """Send a client's command to all monitors."""
+    if words[0].lower() == "raft.link":  # traffic between groups, which includes users
+        return
     now = time.time()
     where = f"{database_at(connection.offset)} {connection.peer}"
     shown = shortened(words, SHOWN_WORDS_MAX, SHOWN_LENGTH_MAX)

@@ -24,6 +24,7 @@ from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.transactions import Transaction
 from pyraft_fast.serving.replica.apply import Applier
 from pyraft_fast.serving.replica.row import Row
+from pyraft_fast.sharding.trust import Proof
 from pyraft_fast.worker.acl.acting import AS, AS_READER, CARRIED, CARRIERS
 from pyraft_fast.worker.acl.categories import Catalogue
 from pyraft_fast.worker.acl.denials import MULTI, PASSWORD, SCRIPT, TOPLEVEL
@@ -51,6 +52,7 @@ class Identity(Caller):
         self.is_client = True
         self.reads_locally = connection.level is connection.front.reader.read_queue.local
         self.provisional: str | None = None  # its rules, if they may have been out of date
+        self.proof: Proof | None = None  # that it is a node of another group
         self._permissions = permissions
         self._connection = connection
 
@@ -146,7 +148,7 @@ class Permissions:
         if (plan is not None and plan.allows(words)) or not caller.is_authenticated:
             return None
         denial = self._denial(caller.user, words)
-        if denial is None and command.name == "cluster":
+        if denial is None and command.name == "cluster" and self._front.gate.router is None:
             return refuse_probe(connection.lib_name, caller.user, words)
         if denial is None or (caller.is_queueing and denial.about == OPTION):  # EXEC reports that
             return None

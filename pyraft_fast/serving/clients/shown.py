@@ -6,6 +6,7 @@ import re
 from typing import Any, Final
 
 from pyraft_fast.settings import SETTINGS
+from pyraft_fast.sharding.state import ENTRY as GROUPS_ENTRY
 
 REDACTED: Final = "(redacted)"
 SECRETS: Final = {one.config for one in SETTINGS.values() if one.secret}
@@ -19,6 +20,8 @@ _FORMS: Final = [
 
 def without_secrets(words: list[Any]) -> list[str]:
     """Convert the words to strings, and redact passwords."""
+    if words and words[0] == GROUPS_ENTRY and isinstance(words[-1], bytes):  # it may hold users
+        words = [*words[:-1], REDACTED]
     texts = [str(word) for word in words]
     name = texts[0].lower() if texts else ""
     if name == "auth":

@@ -8,9 +8,11 @@ RESP2 cannot tell messages from replies, so `LISTENING` restricts what such a su
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._resp import encode_into
+from pyraft_fast._routing import slot_of
 from pyraft_fast.errors import ClusterDown, CommandError, ExecAbort, RaftException
 from pyraft_fast.limits import HELD_MESSAGES_MAX, SUBSCRIPTIONS_MAX
 from pyraft_fast.protocol.replies import NO_REPLY, Push
@@ -151,6 +153,9 @@ def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -
         error = CommandError(f"a connection has at most {SUBSCRIPTIONS_MAX:,} subscriptions")
         encode_into(out, error, connection.proto)
         return
+    if kind == SHARDED and (moved := connection.front.rows.router.refusal(slot_of(words[1]))):
+        encode_into(out, moved, connection.proto)  # its slot has left since it was admitted
+        return
     channels.clients[connection] = subscriber
     for name in words[1:]:
         if name not in subscriber.names[kind]:
@@ -213,6 +218,15 @@ def end(connection: Connection) -> None:
     if subscriber is not None:
         for kind in KINDS:
             _leave(subscriber, kind, list(subscriber.names[kind]))
+        limit(connection)
+
+
+def end_sharded(host: Host, has_left: Callable[[str], bool]) -> None:
+    """End the subscriptions to sharded channels whose slot has moved, and tell their clients."""
+    for connection, subscriber in list(host.store.channels.clients.items()):
+        for name in list(filter(has_left, subscriber.names[SHARDED])):
+            _leave(subscriber, SHARDED, [name])
+            connection.hear(Message("sunsubscribe", name, subscriber.count(SHARDED)))
         limit(connection)
 
 

@@ -13,11 +13,20 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._resp import encode_into
-from pyraft_fast.errors import CommandError, ExecAbort, NoPerm, OutOfMemory, RaftException, TryAgain
+from pyraft_fast.errors import (
+    CommandError,
+    CrossSlot,
+    ExecAbort,
+    NoPerm,
+    OutOfMemory,
+    RaftException,
+    TryAgain,
+)
 from pyraft_fast.limits import COMMAND_BYTES_MAX, REPLY_BYTES_MAX, TRANSACTION_COMMANDS_MAX
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
+from pyraft_fast.sharding.router import Router
 from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.gate import WAIT
 from pyraft_fast.worker.records import OURS
@@ -56,6 +65,7 @@ class Transaction(Origin):
         self._is_read = False  # all of it is one read, which returns a list
         self._is_awaited = False  # the connection is blocked until EXEC is answered
         self._watch: Watch | None = None  # that must be intact
+        self.slot: int | None = None  # of its keys, if there are several groups
         connection.caller.is_queueing = True
 
     def accept(self, connection: Connection, row: Row, words: list[str]) -> bool:
@@ -120,14 +130,14 @@ class Transaction(Origin):
             return True
         for row, _ in self.commands:
             row.tally.calls += 1
-        if watched is not None:
-            front.watching.propose(self, watched)
-            self._watch = watched.watch
-        elif any(row.write for row, _ in self.commands):
+        writes = any(row.write for row, _ in self.commands)
+        if watched is not None or (writes and self.slot is not None):
+            self._watch = front.watching.propose(self, watched)
+        elif writes:
             front.proposer.write_together(self, self.commands)
         else:
             self._is_read = True
-            front.reader.read(self, _as_one(self.commands), ["exec"])
+            front.reader.read(self, _as_one(self.commands, front.rows.router, self.slot), ["exec"])
         if self.waiting:
             self._is_awaited = True
             connection.block()
@@ -151,6 +161,11 @@ class Transaction(Origin):
                 return verdict
             elif caller.is_restricted:
                 self.commands[at] = front.permissions.signed(self.connection, row, words)
+        if front.gate.router is not None:
+            try:
+                self.slot = front.rows.router.common_slot(self.commands)
+            except CrossSlot as error:
+                return error
         return front.gate.unavailable()
 
     def deliver(self, value: Any, source: Any) -> None:
@@ -201,10 +216,12 @@ class Transaction(Origin):
         return {"bypass": b"*%d\r\n" % self._answered + self.out}
 
 
-def _as_one(reads: list[tuple[Row, list[str]]]) -> Row:
+def _as_one(reads: list[tuple[Row, list[str]]], router: Router, slot: int | None) -> Row:
     """Combine several reads into one. Each can fail on its own."""
 
     def function(host: Any, _: Any) -> list[Any]:
+        if slot is not None:
+            router.check(slot)
         return [row.perform(host, words) for row, words in reads]
 
     together = Row("exec", function, 1, UNLIMITED, {})

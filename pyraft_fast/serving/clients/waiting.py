@@ -13,11 +13,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from pyraft_fast.errors import SURELY_NOT, RaftException, WrongType
+from pyraft_fast.errors import SURELY_NOT, Moved, RaftException, WrongType
 from pyraft_fast.future import Future
 from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.clients.parked import Parked
@@ -93,6 +93,7 @@ class Waits:
         self._front = front
         # Waiters by database and key. Stores check here whether a changed key matters.
         self._queues: dict[int, dict[Any, Queues]] = {}
+        self.put_back_elsewhere: Callable[[Any, int], None] | None = None  # in another group
         self.waiters: dict[Waiter, None] = {}
         self._new: deque[Waiter] = deque()  # their first attempt is yet to start
         self._starts = 0  # in this turn
@@ -192,7 +193,9 @@ class Waits:
         self._front.calls.write_last(call)
 
     def _was_put_back(self, words: Any, offset: int, value: Any) -> None:
-        if isinstance(value, SURELY_NOT) and self._front.gate.closed is None:
+        if isinstance(value, Moved) and self.put_back_elsewhere is not None:
+            self.put_back_elsewhere(words, offset)
+        elif isinstance(value, SURELY_NOT) and self._front.gate.closed is None:
             self.loop.call_later(AGAIN_SECONDS, self._put_back, words, offset)
 
     def park(self, waiter: Waiter, wait: Wait) -> None:
@@ -225,6 +228,13 @@ class Waits:
                 del queues[key][group]
             if not queues[key]:
                 del queues[key]
+
+    def dismiss(self, waiter: Waiter, error: RaftException) -> None:
+        """End a wait with `error`, unless an attempt that is under way finds something."""
+        if waiter.is_trying:
+            waiter.pending_error = error
+        else:
+            self.end(waiter, error)
 
     def end_all(self, error: RaftException) -> None:
         """Fail all waiters. One whose write is in flight and cannot be undone gets its result."""

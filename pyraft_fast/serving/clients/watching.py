@@ -63,9 +63,7 @@ class Watching:
             raise CommandError(f"a client can watch keys of {WATCH_BYTES_MAX:,} bytes at most")
         proposer = self._front.proposer
         if known is None:
-            self._number += 1
-            watch = Watch(self._shard.applier.incarnation, proposer.start, self._number)
-            known = Watched(watch, 0, ())
+            known = self._new()
         number = database_at(client.offset)
         is_new = number not in known.databases
         words = [WATCH, list(known.watch), keys, is_new, *((number,) if number else ())]
@@ -73,21 +71,32 @@ class Watching:
         databases = (*known.databases, number) if is_new else known.databases
         self._by_client[client] = Watched(known.watch, nbytes, databases)
 
+    def _new(self) -> Watched:
+        self._number += 1
+        watch = Watch(self._shard.applier.incarnation, self._front.proposer.start, self._number)
+        return Watched(watch, 0, ())
+
     def leave(self, client: Connection) -> Watched | None:
         """Remove and return a client's watch."""
         return self._by_client.pop(client, None)
 
-    def propose(self, transaction: Transaction, watched: Watched) -> None:
-        """Propose a transaction that runs only if the watch is intact. Raises CommandError."""
+    def propose(self, transaction: Transaction, watched: Watched | None) -> Watch:
+        """Log a transaction that runs only if its watch is intact and its slot is still here.
+
+        Returns the name of the entry, which is that of the watch. Raises CommandError.
+        """
+        condition = [] if transaction.slot is None else [transaction.slot, watched is not None]
+        watched = watched or self._new()
         writes = [
             [row.offset, *words] if row.offset else words
             for row, words in transaction.commands
             if row.write
         ]
         databases = () if watched.databases == (0,) else watched.databases
-        words = [EXEC, list(watched.watch), writes, *databases]
+        words = [EXEC, [*watched.watch, *condition], writes, *databases]
         self._front.proposer.write(transaction, words, SYSTEM_OFFSET)
         self._waiting[watched.watch] = transaction
+        return watched.watch
 
     def forget(self, watch: Watch) -> None:
         """Forget a transaction that has been answered with an error."""
@@ -116,13 +125,15 @@ class Watching:
     def _execute(self, node: Any, words: Words) -> Any:
         """Apply a watched EXEC. Returns nil if the watch is broken."""
         _, name, writes, *databases = words
-        watch = Watch(*name)
+        watch, (slot, is_watched) = Watch(*name[:3]), name[3:] or (None, True)
         transaction = self._waiting.pop(watch, None)
         known = [self._databases.enter(number).watches for number in databases or (0,)]
         is_whole = all(watches.is_whole(watch) for watches in known)
         for watches in known:
             watches.end(watch)
-        if not is_whole:
+        if slot is not None:
+            self._front.rows.router.check(slot)
+        if is_watched and not is_whole:
             return NIL_ARRAY
         store, applier = node.store, self._shard.applier
         store.notes.end(EXEC, store.data, store.deadlines)  # each write has notes of its own

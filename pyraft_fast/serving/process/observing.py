@@ -62,6 +62,7 @@ def gather(host: Host, settings: Settings, service: Service) -> dict[str, Any]:
         time=time.time(),
         **_disk(settings.folder),
         **_reached(found),
+        **service.grouping.facts(),
     )
     return found
 

@@ -21,6 +21,7 @@ from pyraft_fast.errors import CommandError, StorageError
 from pyraft_fast.limits import MIB
 from pyraft_fast.serving.process.startup import make_folder
 from pyraft_fast.settings import Settings
+from pyraft_fast.sharding.backups import refuse_old_groups, refuse_part
 from pyraft_fast.storage import legacy, names, snapshot
 from pyraft_fast.storage.disk import OS_DISK, failed
 from pyraft_fast.storage.segments import is_blank
@@ -44,6 +45,8 @@ def import_snapshot(path: str, settings: Settings) -> str:
     make_folder(settings.folder)
     if has_log(settings.folder, settings.nid):
         return ""
+    if settings.group_count == 1:  # `--groups` checks this before it creates its new groups
+        refuse_old_groups(settings.folder)
     return put_beside(path, settings.folder, settings.nid)
 
 
@@ -66,7 +69,7 @@ def put_beside(path: str, folder: str, nid: str) -> str:
         meta = snapshot.verify_snapshot(path)
         agreement = read_agreement(meta.agreement) if meta.agreement else Agreement()
         now = meta.time_ms + agreement.shift_ms
-        items = _by_the_wall(snapshot.read_items(path), agreement.shift_ms)
+        items = _by_the_wall(refuse_part(path, snapshot.read_items(path)), agreement.shift_ms)
         items = advance_counters(items, agreement, max(time.time_ns() // 1000, now * 1000))
     target = names.joined(folder, names.load_name(nid))
     head = snapshot.Meta(
@@ -80,6 +83,7 @@ def put_beside(path: str, folder: str, nid: str) -> str:
 
 def restore(path: str, folder: str, nid: str) -> None:
     """Prepare a node's next start from this backup. Raises StorageError."""
+    refuse_old_groups(folder)
     said = put_beside(path, folder, nid)
     mark = names.joined(folder, names.restore_name(nid))
     try:

@@ -25,6 +25,7 @@ from pyraft_fast.serving.clients.waiting import Waits
 from pyraft_fast.serving.clients.watching import Watching
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.process.exposed import refuse_stranger
+from pyraft_fast.serving.process.grouping import Grouping
 from pyraft_fast.serving.process.stopping import Stopping, refusal
 from pyraft_fast.serving.replica.readiness import Readiness
 from pyraft_fast.serving.replica.roles import REMOVED
@@ -64,9 +65,11 @@ class Service:
         front.watching = Watching(front, shard)
         stranger = partial(refuse_stranger, settings)
         front.permissions = Permissions(front, self.door, shard.applier, stranger)
+        self.grouping = Grouping(self)
         store = host.store
         users, channels, changes = store.databases.users, store.channels, store.changes
-        users.propose, users.catch_up = partial(self.propose, USERS_LEVEL), shard.reader.catch_up
+        users.propose = partial(self.grouping.share, USERS_LEVEL)
+        users.catch_up = shard.reader.catch_up
         channels.courier = Fanout(front, shard.applier)
         changes.tracking = Tracking(front, shard.applier, changes.switched)
         changes.share = self._share
@@ -147,6 +150,7 @@ class Service:
         close_all(self.host, out)
 
     def entries_skipped(self) -> None:
+        self.grouping.loads += 1
         close_all(self.host, "this node loads a snapshot and skips the messages before it")
 
     def resume(self) -> None:
@@ -193,7 +197,7 @@ class Service:
         shard, level = self.shard, shared_settings.LEVEL
         if not (shard.reader.alone and shard.is_current) or shard.versions.need(level, "config"):
             return None
-        return self.propose(level, [shared_settings.SHARE, values])
+        return self.grouping.share(level, [shared_settings.SHARE, values])
 
     # Every second
 

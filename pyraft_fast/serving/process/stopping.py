@@ -86,7 +86,8 @@ class Stopping:
             self._seen = index, now
         if service.all_stop and now - self._seen[1] < QUIET_SECONDS:
             return False
-        return service.shard.requests.idle and service.front.is_answered()
+        is_idle = service.shard.requests.idle and service.grouping.is_idle
+        return is_idle and service.front.is_answered()
 
     def _refuse_rest(self) -> None:
         """Refuse unsent commands, and then any that were waiting behind them.
@@ -141,6 +142,7 @@ class Stopping:
             return
         self._is_over = True
         service = self._service
+        service.grouping.stop()
         service.shard.drop_consensus()
         self._refuse_rest()
         service.shard.guard.stop()

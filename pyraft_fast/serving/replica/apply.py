@@ -463,6 +463,7 @@ class Applier:
         self.sessions.replace(meta.sessions)
         self._track.replace(meta.index, meta.digests)
         self._set_membership(meta.membership)
+        self._rows.router.load()
         start = self._proposer.start
         self._proposer.covered(self.sessions.last(self.incarnation, start) if start else 0)
         self._read_queue.clock_ms = max(self._read_queue.clock_ms, meta.time_ms)

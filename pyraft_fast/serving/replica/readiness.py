@@ -43,6 +43,8 @@ class Readiness:
             return "no leader is known or reachable"
         if not (shard.is_current and self._is_confirmed and shard.proposer.serving):
             return "the node is checking that it is up to date"
+        if shard.rows.router.is_joining:
+            return "the node's group has not joined the cluster yet"
         if (shard.host.nid, "learner") in ((m.nid, m.role) for m in shard.applier.members.members):
             return "the node has no vote yet"
         return "too many writes are queued" if shard.proposer.full else ""

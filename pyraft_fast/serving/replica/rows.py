@@ -17,6 +17,8 @@ from pyraft_fast.serving.replica.carrying import carrying
 from pyraft_fast.serving.replica.row import NOWHERE, UNLIMITED, Row, fail
 from pyraft_fast.serving.replica.timing import Stopwatch, Tally
 from pyraft_fast.serving.upgrades.versions import Versions
+from pyraft_fast.sharding.guards import guarded, guarded_entry
+from pyraft_fast.sharding.router import Router
 from pyraft_fast.worker import table
 from pyraft_fast.worker.commands.once import do_once
 from pyraft_fast.worker.data.agreement import MACHINES_LEVEL, SYSTEM_OFFSET, unpinned
@@ -81,6 +83,7 @@ class Rows:
         self._logged_inside: dict[tuple[int, str], Row] = {}
         self._watched: dict[int, Any] = {}
         self.version = 0  # grows with every change of a table
+        self.router = Router(host.store, self._changed)
         host.store.agreed = self.agreed
         host.store.changes.on_switch = self._changed
         for offset in host.worker_map:
@@ -137,6 +140,9 @@ class Rows:
         if entry is None:
             error = self._versions.elsewhere(offset, name)
             return None if error is None else self._refusing(name, error)
+        if entry.name in self.router.commands and is_ours(entry.function):
+            local = self.router.commands[entry.name]
+            entry = table.Row(entry.name, [local, "a", entry.min, entry.max])
         function = entry.function
         if entry.logged:
             chosen = self._versions.dispatch(offset, entry.name, function)
@@ -169,7 +175,7 @@ class Rows:
             inner.weigh = None if whole.weigh is None else within(whole.weigh, number)
             inner.weigh_least = whole.weigh_least
             inner.tally = whole.tally
-            inner.grows = whole.grows
+            inner.grows, inner.route = whole.grows, whole.route
             if entry.function is do_once:
                 row = carrying(self, inner)
             else:
@@ -187,11 +193,14 @@ class Rows:
         entry = self._entry(offset, name)
         own = None if entry is None else entry.function
         function = self._versions.logged(offset, name, own)
+        if offset == SYSTEM_OFFSET:
+            function = guarded_entry(self.router, name, function)
         if function is None:
             return None
-        function = self._writing(function)
+        handler, function = function, self._writing(function)
         if offset != SYSTEM_OFFSET:  # its EXEC has commands, which are observed
             function = self._host.store.changes.observed(name.lower(), function)
+            function = guarded(self.router, name.lower(), handler, function, writes=True)
         has_pins = self._host.store.level >= MACHINES_LEVEL  # digests include the name
         shown = unpinned(name.lower()) if has_pins else name.lower()
         row = Row(shown, function, 1, UNLIMITED, self.failures)
@@ -210,7 +219,9 @@ class Rows:
         if self._host.store.level < LEVEL:
             return self._refusing(name, too_early())
         if is_ours(function):
-            function = within(self._host.store.changes.observed(name.lower(), function), number)
+            run = self._host.store.changes.observed(name.lower(), function)
+            run = guarded(self.router, name.lower(), function, run, writes=True)
+            function = within(run, number)
         row = Row(name_in(name.lower(), number), function, 1, UNLIMITED, self.failures)
         row.write, row.offset = True, offset
         self._count(row, name.lower())
@@ -243,11 +254,12 @@ class Rows:
         most = entry.max + 1 if entry.max > 0 else UNLIMITED
         row = Row(entry.name, function, entry.min + 1, most, self.failures)
         self._count(row, entry.name)
-        row.write = entry.logged
+        row.write, row.route = entry.logged, self.router.route(entry.name)
+        guard = partial(guarded, self.router, entry.name, function, writes=False)
         if row.write:
             row.function = self._writing(function)
             idle = idle_answer_of(function)
-            row.idle = None if idle is None else self._reading(idle)
+            row.idle = None if idle is None else guard(self._reading(idle))
             row.idle_if, row.idle_least = marks_of(function).idle_if, marks_of(function).idle_least
             row.weigh, row.weigh_least = weigher_of(function)
             if marks_of(function).grows is not False:
@@ -255,7 +267,7 @@ class Rows:
         row.read = not entry.logged and not entry.local
         if row.read:
             function = self._reading(function)
-            row.function = self._host.store.changes.observed_read(entry.name, function)
+            row.function = guard(self._host.store.changes.observed_read(entry.name, function))
         return row
 
     def _waiting(self, whole: Row, waits_if: Callable[[Any], bool] | None) -> Row:

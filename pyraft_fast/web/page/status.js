@@ -141,6 +141,14 @@ function showMembers({ members, voters, node, log }) {
   fill("members", ...members.map(memberRow));
 }
 
+function showGroups({ groups }) {
+  byId("sharding").hidden = !groups.length;
+  fill("groups", ...groups.map(({ group, here, up, leader, slots }) => make(
+    "tr", "", make("td", "", here ? `${group} (this node)` : `${group}`),
+    make("td", "", up ? leader : "unreachable"), make("td", "number", count(slots)),
+  )));
+}
+
 function showTimes({ times }) {
   const rows = [
     ["Write, until a majority has it", times.write],
@@ -194,6 +202,7 @@ function show(status) {
   showWarnings(status);
   showFigures(status);
   showMembers(status);
+  showGroups(status);
   showTimes(status);
   showStorage(status);
   showBusiest(status);

@@ -47,6 +47,7 @@ _GROUPS: Final = {
 }  # fmt: skip
 _FAST: Final = frozenset(
     each(
+        "asking "
         "append auth bitfield_ro bzpopmax bzpopmin dbsize decr decrby discard echo exists expire "
         "expireat expiretime get getbit getdel getex getset hdel hello hexists hget hincrby "
         "hincrbyfloat hlen hmget hmset hset hsetnx hstrlen incr incrby incrbyfloat lastsave llen "
@@ -66,6 +67,7 @@ _OTHERS: Final = {
     **each("raft raft.as raft.as_ro raft.backup raft.shutdown role save sentinel", _ADMIN),
     **each("bgrewriteaof raft.upgrade raft.versions replconf shutdown sync", _ADMIN),
     **each("command raft.clock raft.end raft.once readonly readwrite wait", "connection"),
+    **each("asking raft.groups raft.link", "connection"),
     **each("acl client cluster config function memory object pubsub script time", ""),
     **each("module xgroup xinfo", ""),
     **each("flushall flushdb restore restore-asking swapdb", "keyspace write dangerous"),
@@ -88,9 +90,10 @@ _SUBCOMMANDS: Final = {
         **each("setinfo setname tracking trackinginfo", "connection"),
         **each("kill list no-evict no-touch pause unblock unpause", f"connection {_ADMIN}"),
     },
-    "cluster": each(
-        "countkeysinslot getkeysinslot help info keyslot links myid nodes shards slots", ""
-    ),
+    "cluster": {
+        **each("countkeysinslot getkeysinslot help info keyslot links myid nodes shards slots", ""),
+        **each("cancelslotmigrations forget getslotmigrations migrateslots", _ADMIN),
+    },
     "command": each("count docs getkeys getkeysandflags help info list", "connection"),
     "config": {"help": "", **each("get resetstat rewrite set", _ADMIN)},
     "function": {

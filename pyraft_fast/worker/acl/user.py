@@ -25,7 +25,7 @@ HASH: Final = re.compile("[0-9a-f]{64}")
 BLANKS: Final = re.compile(r"\s+", re.ASCII)
 SPECIAL: Final = re.compile(r"[*?\[\\]")  # glob metacharacters
 NO_NAME: Final = re.compile(r"[\s\0]", re.ASCII)  # not allowed in patterns and user names
-ALWAYS: Final = frozenset({"auth", "hello", "quit", "reset"})  # allowed to everybody
+ALWAYS: Final = frozenset({"auth", "hello", "quit", "raft.link", "reset"})  # allowed to everybody
 
 SYNTAX: Final = "Syntax error"
 UNKNOWN: Final = "Unknown command or category name in ACL"

@@ -2,15 +2,18 @@
 
 The leader appears as the master of all 16384 slots, and the others as its replicas. Every node
 accepts every command, so clients are free to ignore this.
+
+With several groups, `sharding.commands` replaces the handlers of this module.
 """
 
 from __future__ import annotations
 
-import binascii
 import hashlib
 from typing import Any, Final
 
+from pyraft_fast._routing import slot_of
 from pyraft_fast.errors import CommandError
+from pyraft_fast.limits import SLOTS
 from pyraft_fast.protocol.replies import Map, Status, Verbatim
 from pyraft_fast.worker.acl.categories import ours
 from pyraft_fast.worker.acl.user import User
@@ -20,19 +23,7 @@ from pyraft_fast.worker.words import Words, arity_error, integer, option, raw, s
 
 COMMANDS: Final = Commands("cluster")
 
-SLOTS: Final = 16384
 _PEER_PORT_STEP: Final = 1
-
-
-def slot_of(key: str) -> int:
-    """Return a key's slot: the CRC16 (XMODEM) of its hash tag, or else of the whole key."""
-    data = raw(str(key))
-    start = data.find(b"{")
-    if start >= 0:
-        end = data.find(b"}", start + 1)
-        if end > start + 1:
-            data = data[start + 1 : end]
-    return binascii.crc_hqx(data, 0) % SLOTS
 
 
 def node_id(nid: str) -> str:
@@ -183,3 +174,9 @@ def do_cluster(node: Any, words: Words) -> Any:
     if len(words) != size:
         raise arity_error(f"cluster|{str(words[1]).lower()}")
     return function(node, words)
+
+
+@COMMANDS.local("ASKING", "3.0.0", "Accepted in a cluster of several groups.")
+@COMMANDS.local("RAFT.GROUPS", "0.2.0", "Lists the groups with their nodes and slots.")
+def do_without_groups(node: Any, words: Words) -> None:
+    raise CommandError("This instance has cluster support disabled")

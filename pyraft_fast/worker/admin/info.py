@@ -140,7 +140,7 @@ def _server(node: Any, facts: Facts) -> list[tuple[str, Any]]:
     return [
         ("redis_version", REDIS_VERSION),
         ("pyraft_fast_version", facts.get("version", "")),
-        ("redis_mode", "standalone"),
+        ("redis_mode", node.store.databases.gate.mode),
         ("os", f"{platform.system()} {platform.release()} {platform.machine()}"),
         ("arch_bits", 64),
         ("multiplexing_api", "epoll"),
@@ -379,7 +379,7 @@ def _keyspace(node: Any, facts: Facts) -> list[tuple[str, Any]]:
 
 
 def _cluster(node: Any, facts: Facts) -> list[tuple[str, Any]]:
-    return [("cluster_enabled", 0)]
+    return [("cluster_enabled", int(node.store.databases.gate.router is not None))]
 
 
 ON_DEMAND: Final = {"commandstats", "latencystats"}  # shown only by name or with ALL

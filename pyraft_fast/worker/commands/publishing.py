@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
-from pyraft_fast.worker.notifications.channels import NAMED, PATTERN, SHARDED, Query
+from pyraft_fast.worker.notifications.channels import NAMED, PATTERN, SHARDED, Channels, Query
 from pyraft_fast.worker.records import Commands
 from pyraft_fast.worker.words import Words, arity_error, cited, option, subcommand_error
 
@@ -39,6 +39,9 @@ HELP: Final = [
 )
 def do_publish(node: Any, words: Words) -> int:
     """Return the number of subscribers on this node that received the message."""
+    channels: Channels = node.store.channels
+    if channels.relay is not None:
+        channels.relay(str(words[1]), str(words[2]))
     count: int = node.store.channels.publish(str(words[1]), str(words[2]))
     return count
 

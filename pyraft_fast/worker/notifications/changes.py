@@ -39,6 +39,7 @@ class Changes:
         self.on_expired: dict[str, Callable[[Key], None]] = {}  # by name of the store
         self.on_replaced: Callable[[], None] = lambda: None  # all data were replaced
         self.share: Callable[[dict[str, str]], Any] | None = None  # see `shared_settings`
+        self.hides_expiry: Callable[[Key], bool] | None = None  # see `sharding.router`
         self.is_heard = False  # keyspace events have subscribers
         self.evicted = 0  # keys evicted since this node started
         self._uses: Uses | None = None  # access statistics for eviction
@@ -101,6 +102,8 @@ class Changes:
             told = self.on_expired.get(database)
             if told is not None:
                 told(key)
+            return
+        if self.hides_expiry is not None and self.hides_expiry(key):
             return
         if self.is_heard:
             self.events.tell(database, EXPIRED, "expired", key)

@@ -1,0 +1,33 @@
+# Three groups on the three pods of ../kubernetes; see docs/sharding.md.
+# Group n has the ports 5010 + 2n for clients, 5011 + 2n for nodes, and 8080 + 2n for HTTP.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources:
+  - ../kubernetes
+patches:
+  - target: {kind: StatefulSet}
+    patch: |
+      - {op: add, path: /spec/template/spec/containers/0/args/-, value: --groups=3}
+      # A rolling update may take the next pod only when every group on this one has caught up.
+      - op: replace
+        path: /spec/template/spec/containers/0/readinessProbe
+        value:
+          exec:
+            command:
+              - python3
+              - -c
+              - |
+                from urllib.request import urlopen
+                for port in 8080, 8082, 8084:
+                    urlopen(f"http://127.0.0.1:{port}/readyz")
+          periodSeconds: 5
+          timeoutSeconds: 5
+          failureThreshold: 2
+  - target: {kind: NetworkPolicy}
+    patch: |
+      - op: replace
+        path: /spec/ingress/0/ports
+        value: [{port: 5010}, {port: 5012}, {port: 5014}, {port: 8080}, {port: 8082}, {port: 8084}]
+      - op: replace
+        path: /spec/ingress/1/ports
+        value: [{port: 5011}, {port: 5013}, {port: 5015}]

@@ -1,0 +1,89 @@
+"""A client's map of a cluster with several groups. Redirections keep it up to date."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any, Final
+
+from pyraft_fast._routing import slot_of
+from pyraft_fast.address import Address, parse_address
+from pyraft_fast.errors import CommandError, Moved, ReplyError
+from pyraft_fast.limits import SLOTS
+
+# The answer of one group would be mistaken for that of the whole cluster.
+PER_GROUP: Final = frozenset(
+    {"dbsize", "flushall", "flushdb", "keys", "randomkey", "scan", "script"}
+)
+SCRIPTS: Final = frozenset({"eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro"})
+ANYWHERE: Final = -2  # in place of a slot: any group can answer
+MACHINE: Final = -1  # in place of a slot: the command belongs to a typed machine, in group 0
+
+
+def redirection(reply: ReplyError) -> Moved | None:
+    """Recognize MOVED by its whole form, since a program may use that code for its own errors."""
+    found = re.fullmatch(r"MOVED ((\d{1,5}) \S+:\d{1,5})", str(reply))
+    return Moved(found[1]) if found and int(found[2]) < SLOTS else None
+
+
+def guess_slot(words: Sequence[Any], key_at: int) -> int | None:
+    """The slot of a command's first key. A wrong guess costs one redirection."""
+    if str(words[0]).lower() == "command":
+        return MACHINE if "." in str(words[-1]).lower().removeprefix("raft.") else ANYWHERE
+    if str(words[0]).lower() in SCRIPTS and len(words) > 3 and str(words[2]) != "0":
+        key_at = 3
+    return slot_of(words[key_at]) if 0 < key_at < len(words) else None
+
+
+class GroupMap:
+    """Threads may share it. Commands without keys go to the group `home`."""
+
+    def __init__(self, home: int | None) -> None:
+        self.is_needed = False  # a node has said that there are groups
+        self.doubted: set[int] = set()  # groups whose next command fetches the map first
+        self.members: dict[int, list[Address]] = {}  # by group, with the leader first
+        self.stays_home = False  # every command goes to `home`
+        self._home = home
+        self._reachable = 0  # the group that sent the map
+        self._owners = bytearray(SLOTS)
+
+    def learn(self, reply: list[dict[str, Any]]) -> int | None:
+        """Take in the reply to RAFT.GROUPS, and return the group of the node that gave it."""
+        self.members = {one["group"]: list(map(parse_address, one["addresses"])) for one in reply}
+        for one in reply:
+            for first, last in one["slots"]:
+                self._owners[first : last + 1] = bytes([one["group"]]) * (last + 1 - first)
+        self.doubted.clear()
+        group: int | None = next((one["group"] for one in reply if one["is_mine"]), None)
+        self._reachable = group or 0
+        return group
+
+    def group_of(self, name: str, slot: int | None) -> int | None:
+        """The group for a command, or None if the map must be fetched. Raises CommandError."""
+        slot = None if self.stays_home else slot
+        group = self._choose(name, slot) if self.members else None
+        return group if group in self.members and group not in self.doubted else None
+
+    def _choose(self, name: str, slot: int | None) -> int:
+        if slot in (MACHINE, ANYWHERE):
+            return 0 if slot == MACHINE else self._reachable
+        if slot is not None:
+            return self._owners[slot]
+        if self._home is None and name.lower() in PER_GROUP:
+            raise CommandError(f"{name} concerns one group; choose it with Client(..., group=N)")
+        if (self._home or 0) not in self.members:
+            raise CommandError(f"the cluster has no group {self._home}")
+        return self._home or 0
+
+    def moved(self, text: str) -> int:
+        """Take in the "slot host:port" of a MOVED error, and return the slot."""
+        slot, _, endpoint = text.partition(" ")
+        host, _, port = endpoint.rpartition(":")
+        self.is_needed = True
+        for group, members in self.members.items():
+            if Address(host, int(port)) in members:
+                self._owners[int(slot)] = group
+                break
+        else:
+            self.doubted.add(self._owners[int(slot)])
+        return int(slot)

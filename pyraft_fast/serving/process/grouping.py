@@ -1,0 +1,155 @@
+"""Connects a service to `sharding`. In a cluster of one group, nothing here is started."""
+
+from __future__ import annotations
+
+from typing import Any, Protocol
+
+from pyraft_fast._routing import slot_of
+from pyraft_fast.errors import ConfigError, RaftException
+from pyraft_fast.future import Future
+from pyraft_fast.serving.clients import subscribing
+from pyraft_fast.serving.clients.calls import Call
+from pyraft_fast.serving.clients.front import Front
+from pyraft_fast.serving.replica.consensus_link import Request
+from pyraft_fast.serving.replica.shard import Shard
+from pyraft_fast.sharding.agent import Agent
+from pyraft_fast.sharding.commands import GroupCommands
+from pyraft_fast.sharding.replica import Replica
+from pyraft_fast.sharding.router import ARRIVING
+from pyraft_fast.sharding.slots import NONE
+from pyraft_fast.sharding.state import FROZEN, LEVEL
+from pyraft_fast.sharding.views import View
+from pyraft_fast.worker.table import unknown_command
+
+
+class Served(Protocol):
+    """The parts of `Service` that are used here."""
+
+    shard: Shard
+    front: Front
+    waits: Any
+    status: dict[str, Any]
+
+    def propose(self, level: int, words: list[Any]) -> Future: ...
+
+
+class Grouping(Replica):
+    """Loop thread only."""
+
+    def __init__(self, service: Served) -> None:
+        shard = self._shard = service.shard
+        super().__init__(shard.host, shard.settings, shard.loop, shard.rows.router)
+        self.agent: Agent | None = None
+        self._service = service
+        self._has_joined = False
+        self._owned = self._served = NONE
+        self.router.on_change = self._changed
+        if self.settings.group_number is not None:
+            self._begin()
+
+    def _begin(self) -> None:
+        agent = self.agent = Agent(self)
+        self.router.commands = GroupCommands(agent).table()
+        self._shard.gate.router = self.router
+        self.host.store.channels.relay = agent.relay.publish
+        self._service.waits.put_back_elsewhere = agent.relay.put_back
+
+    def _changed(self) -> None:
+        """Tell this node's clients what a change of the group's state means for them."""
+        state, front = self.router.state, self._service.front
+        if self.agent is None:  # another node has turned this cluster into group 0
+            try:
+                self._begin()
+            except ConfigError as error:
+                self._shard.fail(str(error), 1)
+            for client in list(front.clients.values()):
+                if client.waiting or client.caller.is_queueing:  # its commands have no slot checks
+                    client.lapse(RaftException("the cluster is being divided into groups"))
+        if state is None or self.agent is None:
+            return
+        self.agent.wake()
+        if state.number and state.cluster and not self._has_joined:
+            self._has_joined = True
+            self._check_early_clients()
+        move = None if state.export is None else state.export.move
+        served = state.owned - move.slots if move and move.phase == FROZEN else state.owned
+        if self._served - served:
+            self.host.store.changes.tracking.forget()
+        if self._owned - state.owned:
+            self.loop.call_soon(self._send_away)
+        self._owned, self._served = state.owned, served
+        front.resume()
+
+    def _check_early_clients(self) -> None:
+        """Clients that came before the group had the cluster's users must authenticate."""
+        for client in self._service.front.clients.values():
+            if client.caller.provisional is None:  # `Permissions.review` deals with the others
+                client.caller.is_authenticated = False
+        self.host.store.databases.users.look()  # lets them in again if the cluster is open
+
+    def _send_away(self) -> None:
+        """Redirect the clients that wait or listen in slots which have left."""
+        router, waits = self.router, self._service.waits
+        for waiter in list(waits.waiters):
+            slot = router.slot(waiter.row.name, waiter.cmd)
+            if slot >= 0 and router.table[slot] >= ARRIVING:
+                waits.dismiss(waiter, router.topology.redirect(slot))
+        subscribing.end_sharded(self.host, lambda name: router.table[slot_of(name)] >= ARRIVING)
+
+    def share(self, level: int, words: list[Any]) -> Future:
+        """Change users or settings: in all groups, if there are several."""
+        return self.agent.change(words) if self.agent else self._service.propose(level, words)
+
+    def facts(self) -> dict[str, Any]:
+        """The facts for monitoring."""
+        return {} if self.agent is None or self.router.is_joining else View(self.agent).facts()
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing is on its way to other groups that a stop would lose."""
+        return self.agent is None or self.agent.relay.is_idle
+
+    def stop(self) -> None:
+        super().stop()
+        if self.agent is not None:
+            self.agent.links.close()
+
+    # Replica
+
+    @property
+    def is_current(self) -> bool:
+        shard = self._shard
+        return shard.is_current and shard.role.serving and shard.gate.unavailable() is None
+
+    @property
+    def leader(self) -> str:
+        return self._shard.role.leader_nid
+
+    def used_bytes(self) -> int:
+        return int(self._shard.memory.facts()["used_memory"])
+
+    def members(self) -> list[dict[str, Any]]:
+        peers = {peer.get("nid"): peer for peer in self._service.status.get("peers", [])}
+        members = self._shard.applier.members.members
+        return [{**peers.get(member.nid, {}), **member._asdict()} for member in members]
+
+    def propose(self, words: list[Any]) -> Future:
+        return self._service.propose(LEVEL, words)
+
+    def write(self, words: list[Any], offset: int) -> Future:
+        call, row = Call(words, offset, Future(words)), self._shard.rows.find_at(offset, words[0])
+        if row is None or not row.write:
+            raise unknown_command(words)
+        self._service.front.calls.resume(call, row)
+        return call.future
+
+    def catch_up(self) -> Future:
+        return self._shard.reader.catch_up()
+
+    def transfer(self, nid: str) -> Future:
+        done = Future(("transfer",))
+        self._shard.ask(done, Request("transfer", [nid]))
+        return done
+
+    def resume_clients(self) -> None:
+        self._service.front.resume()

@@ -1,0 +1,140 @@
+"""Keys and RAFT.ONCE sessions on their way to another group.
+
+A key travels with its values in all databases, in the form that snapshots use. It replaces whatever
+the target has under that name, so a key without values is a deletion.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from functools import partial
+from typing import Any, Final
+
+from msgspec import Struct, field
+
+from pyraft_fast._entry import packb, unpackb
+from pyraft_fast.errors import CommandError
+from pyraft_fast.limits import KIB, MOVED_KEY_BYTES_MAX
+from pyraft_fast.sharding.router import Touched
+from pyraft_fast.sharding.state import ENTRY
+from pyraft_fast.worker.commands.once import ANSWERS, SESSIONS
+from pyraft_fast.worker.data.codes import STREAM, freeze, thaw
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.data.stream_codes import shift_times
+
+CHUNK_ITEMS = 1000  # which take a few milliseconds to pack or to apply
+CHUNK_BYTES: Final = 256 * KIB
+
+
+class Chunk(Struct):
+    """One log entry's worth of packed items."""
+
+    keys: list[bytes] = field(default_factory=list)
+    sessions: list[bytes] = field(default_factory=list)
+
+
+def take_chunk(store: Store, waiting: Touched) -> Chunk:
+    """Remove some names from `waiting` and pack their current values. Raises CommandError."""
+    chunk, size = Chunk(), 0
+    stores = [one for one in store.databases.selectable() if one.data]
+    for names, items, pack in (
+        (waiting.keys, chunk.keys, partial(_pack_key, stores)),
+        (waiting.sessions, chunk.sessions, partial(_pack_session, store)),
+    ):
+        while names and len(items) < CHUNK_ITEMS and size < CHUNK_BYTES:
+            item = pack(names.popitem()[0])
+            items.append(item)
+            size += len(item)
+    return chunk
+
+
+def _plain(key: Any) -> Any:
+    """Programs may use tuples as keys, which msgpack would turn into lists."""
+    return key if type(key) is str else list(freeze(key))
+
+
+def _key(plain: Any) -> Any:
+    return plain if type(plain) is str else thaw(*plain)
+
+
+def _pack_key(stores: list[Store], key: Any) -> bytes:
+    item = [_plain(key)]
+    for store in stores:
+        if key in store.data:
+            code, value = freeze(dict.__getitem__(store.data, key))  # a packed value stays packed
+            item.append([store.number, code, value, store.deadlines.get(key)])
+    packed = packb(item)
+    if len(packed) > MOVED_KEY_BYTES_MAX:
+        raise CommandError(f"key {key!r:.100} has more than {MOVED_KEY_BYTES_MAX:,} bytes")
+    return packed
+
+
+def _pack_session(store: Store, name: str) -> bytes:
+    sessions, answers = store.databases.enter(SESSIONS), store.databases.enter(ANSWERS)
+    number, deadline = sessions.data.get(name, 0), sessions.deadlines.get(name, 0)
+    return packb([name, number, deadline, answers.data.get(name)])
+
+
+def put_chunk(store: Store, chunk: Chunk, ahead_ms: int) -> None:
+    """Apply a chunk from a group whose clock is `ahead_ms` behind ours. Raises RaftException."""
+    names, by_database = [], defaultdict(list)
+    for plain, *values in map(unpackb, chunk.keys):
+        names.append(_key(plain))
+        for number, *value in values:
+            by_database[number].append((names[-1], *value))
+    databases = store.databases
+    if max(by_database, default=0) >= databases.count:
+        raise CommandError(f"the target has only {databases.count} databases")
+    _delete(store, names)
+    for number, items in by_database.items():
+        databases.change(number, ENTRY, partial(_put_keys, items, ahead_ms))
+    databases.change(SESSIONS, ENTRY, partial(_put_sessions, chunk.sessions, ahead_ms))
+
+
+def _put_keys(items: list[Any], ahead_ms: int, store: Store) -> None:
+    for key, code, value, deadline in items:
+        if code == STREAM:
+            shift_times(value, ahead_ms)
+        store.load_item(key, code, value, shifted(deadline, ahead_ms))
+
+
+def shifted(deadline: int | None, ahead_ms: int) -> int | None:
+    """Convert a deadline to another log's clock. A negative one is by the wall clock, and stays."""
+    return deadline if deadline is None or deadline < 0 else max(0, deadline + ahead_ms)
+
+
+def _put_sessions(items: list[bytes], ahead_ms: int, sessions: Store) -> None:
+    """A session has one write under way, so only its highest number in any group matters."""
+    answers = sessions.databases.enter(ANSWERS).data
+    for name, number, deadline, answer in map(unpackb, items):
+        if number > sessions.data.get(name, 0):
+            sessions.data[name] = number
+            sessions.set_deadline(name, max(deadline + ahead_ms, sessions.deadlines.get(name, 0)))
+            answers.pop(name, None)
+            if answer is not None:
+                answers[name] = answer
+
+
+def take_names(names: list[Any]) -> list[bytes]:
+    """Remove one entry's worth of keys from a list, and pack them for `delete_names`."""
+    packed: list[bytes] = []
+    size = 0
+    while names and len(packed) < CHUNK_ITEMS and size < CHUNK_BYTES:
+        packed.append(packb(_plain(names.pop())))
+        size += len(packed[-1])
+    return packed
+
+
+def delete_names(store: Store, packed: list[bytes]) -> None:
+    """Delete keys from all databases."""
+    _delete(store, [_key(unpackb(name)) for name in packed])
+
+
+def _delete(main: Store, names: list[Any]) -> None:
+    def delete(found: list[Any], store: Store) -> None:
+        for key in found:
+            store.delete(key)
+
+    for store in main.databases.selectable():
+        if found := [key for key in names if key in store.data]:
+            main.databases.change(store.number, ENTRY, partial(delete, found))

@@ -1,0 +1,170 @@
+"""The commands that work differently, or only, in a cluster of several groups."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast._routing import keys_in, slot_of
+from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.limits import SLOTS
+from pyraft_fast.protocol.replies import Status
+from pyraft_fast.sharding.agent import Agent
+from pyraft_fast.sharding.requests import Request
+from pyraft_fast.sharding.shared import FUNCTION
+from pyraft_fast.sharding.slots import Slots
+from pyraft_fast.sharding.state import FIRST
+from pyraft_fast.sharding.trust import Proof
+from pyraft_fast.sharding.views import View
+from pyraft_fast.worker.commands.functions import do_function
+from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.words import (
+    Handler,
+    Words,
+    arity_error,
+    cited,
+    integer,
+    option,
+    raw,
+    subcommand_error,
+    syntax_error,
+)
+
+COMMANDS: Final = Commands("cluster")
+OK: Final = Status("OK")
+LINK: Final = "raft.link"
+VIEWS: Final[dict[str, Callable[[View], Any]]] = {
+    "INFO": View.info, "MYID": View.myid, "NODES": View.nodes, "SHARDS": View.shards,
+    "SLOTS": View.slots,
+}  # fmt: skip
+
+
+@COMMANDS.connection(
+    "RAFT.LINK <HELLO|PROVE|CALL> argument ...",
+    "0.2.0",
+    "Carries the calls between groups.",
+    before_auth=True,
+)
+def link(connection: Any, words: Words) -> Any:
+    handler = connection.front.rows.router.commands.get(LINK)
+    if handler is None:
+        raise TryAgain("this node was not started with --group or --groups")
+    return handler(connection.caller, words)
+
+
+def _slot(word: Any) -> int:
+    slot = integer(word, "Invalid or out of range slot")
+    if not 0 <= slot < SLOTS:
+        raise CommandError("Invalid or out of range slot")
+    return slot
+
+
+class GroupCommands:
+    """The handlers of one node."""
+
+    def __init__(self, agent: Agent) -> None:
+        self._agent, self._replica, self._router = agent, agent.replica, agent.replica.router
+        # CLUSTER's subcommands besides VIEWS, each with its number of words; 0 stands for any.
+        self._subcommands: dict[str, tuple[Callable[[Words], Any], int]] = {
+            "KEYSLOT": (lambda words: slot_of(words[2]), 3),
+            "COUNTKEYSINSLOT": (lambda words: len(self._keys(words[2])), 3),
+            "GETKEYSINSLOT": (self._get_keys, 4),
+            "MIGRATESLOTS": (self._migrate, 0),
+            "GETSLOTMIGRATIONS": (lambda _: self._read(lambda: View(agent).migrations()), 2),
+            "CANCELSLOTMIGRATIONS": (lambda _: self._confirm(self._replica.log, "cancel"), 2),
+            "FORGET": (self._forget, 3),
+            "HELP": (self._help, 2),
+        }
+
+    def table(self) -> dict[str, Handler]:
+        """The handlers by name."""
+        return {
+            "asking": lambda node, words: OK,
+            "cluster": self._cluster,
+            "raft.groups": lambda node, words: View(self._agent).groups(),
+            FUNCTION: self._function,
+            LINK: self._link,
+        }
+
+    def _link(self, caller: Any, words: Words) -> Any:
+        agent, step = self._agent, (option(words[1]), len(words))
+        if step == ("HELLO", 3):
+            caller.proof = Proof(raw(words[2]))
+            return agent.trust.challenge(caller.proof)
+        if step == ("PROVE", 3):
+            return agent.trust.verify(caller.proof, words[2])
+        agent.trust.check(caller.proof, caller.is_authenticated and not caller.is_restricted)
+        if step != ("CALL", 6):
+            raise syntax_error()
+        request = Request(self._replica, agent.links, agent.gossip, words[2])
+        return self._replica.spawn(request.answer(words[3], words[4], raw(words[5])))
+
+    def _function(self, node: Any, words: Words) -> Any:
+        if option(words[1]) in ("DELETE", "FLUSH", "LOAD", "RESTORE"):
+            return self._agent.change([FUNCTION, *words[1:]])
+        return self._read(lambda: do_function(node, words))
+
+    def _read(self, look: Callable[[], Any]) -> Any:
+        async def read() -> Any:
+            return look()
+
+        return self._replica.answer(read)
+
+    def _confirm(self, act: Callable[..., Any], *arguments: Any) -> Any:
+        async def confirm() -> Status:
+            await act(*arguments)
+            return OK
+
+        return self._replica.answer(confirm)
+
+    def _cluster(self, node: Any, words: Words) -> Any:
+        name = option(words[1])
+        if name not in VIEWS and name not in self._subcommands:
+            raise subcommand_error("cluster", words[1])
+        run, count = self._subcommands.get(name, (lambda _: VIEWS[name](View(self._agent)), 2))
+        if count and len(words) != count:
+            raise arity_error(f"cluster|{name.lower()}")
+        return run(words)
+
+    def _help(self, words: Words) -> list[Status]:
+        return [Status(f"CLUSTER {name}") for name in (*VIEWS, *self._subcommands)]
+
+    def _keys(self, word: Any) -> list[Any]:
+        slot, store = _slot(word), self._router.store
+        slots = Slots.of([(slot, slot)]) & self._router.joined.owned
+        return list(filter(store.has, keys_in(dict.keys(store.data), slots.flags))) if slots else []
+
+    def _get_keys(self, words: Words) -> list[Any]:
+        count = integer(words[3])
+        if count < 0:
+            raise CommandError("Invalid slot or number of keys")
+        return self._keys(words[2])[:count]
+
+    def _group_of(self, node_id: Any) -> int:
+        group = self._router.topology.group_of(str(node_id))
+        if group is None:
+            raise CommandError(f"Unknown node {cited(node_id):.128}")
+        return group
+
+    def _migrate(self, words: Words) -> Any:
+        """MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [SLOTSRANGE ...]"""
+        if len(words) > 2 * SLOTS:
+            raise CommandError("too many slot ranges")
+        wanted: list[tuple[int, Slots]] = []
+        at = 2
+        while at < len(words) or not wanted:
+            ends = (end for end in range(at + 3, len(words) - 1, 2) if option(words[end]) == "NODE")
+            end = next(ends, None)
+            if end is None or option(words[at]) != "SLOTSRANGE":
+                raise syntax_error()
+            numbers = [_slot(word) for word in words[at + 1 : end]]
+            try:
+                slots = Slots.of(zip(numbers[::2], numbers[1::2], strict=True))
+            except ValueError as error:
+                raise CommandError(str(error)) from None
+            wanted.append((self._group_of(words[end + 1]), slots))
+            at = end + 2
+        return self._confirm(self._replica.log, "plan", wanted)
+
+    def _forget(self, words: Words) -> Any:
+        return self._confirm(self._agent.links.call, FIRST, "forget", self._group_of(words[2]))

@@ -1,0 +1,113 @@
+"""Applies the log entries `ENTRY verb arguments`. Those that move slots are in `moves`."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast._entry import unpackb
+from pyraft_fast.errors import CommandError, ConfigError, TryAgain
+from pyraft_fast.sharding import shared
+from pyraft_fast.sharding.codec import decode, invoke
+from pyraft_fast.sharding.moves import Moves
+from pyraft_fast.sharding.router import Router
+from pyraft_fast.sharding.shared import Shared
+from pyraft_fast.sharding.slots import ALL, Slots
+from pyraft_fast.sharding.state import FIRST, LEVEL, Claim, Directory, Listing, Number, State
+from pyraft_fast.worker.words import Words
+
+BEGIN, PUBLISH = "begin", "publish"
+SENDERS_MAX: Final = 4096  # nodes whose last batch of messages is remembered
+
+
+def apply_entry(router: Router, node: Any, words: Words) -> Any:
+    """The handler of all entries about groups."""
+    _, verb, arguments = words
+    if node.store.level < LEVEL:
+        raise TryAgain("not all nodes supported groups when this was logged; try again")
+    if verb == PUBLISH:
+        return _publish(router, *decode(arguments, tuple[str, int, bytes]))
+    if verb == BEGIN:
+        return _begin(router, *decode(arguments, tuple[int, int, Listing]))
+    if router.state is None:
+        raise TryAgain("this node is not in a group yet")
+    result = invoke(Entries(node, router.state), verb, arguments)
+    router.save(router.state)
+    return result
+
+
+def _begin(router: Router, number: int, count: int, listing: Listing) -> None:
+    """Become a group. Group 0 starts with every slot, and the others start with nothing."""
+    if router.state is not None:
+        return
+    state, store = State(number, listing.token), router.store
+    if number == FIRST:
+        state.directory = Directory(1, {FIRST: listing})
+        state.owned, state.claims = ALL, [Claim(1, FIRST, ALL)]
+        state.shares = {other: Slots.share(other, count) for other in range(1, count)}
+    elif store.databases.count_keys() or store.libraries.known:
+        raise ConfigError(f"a cluster that has data can only become group 0, not group {number}")
+    router.save(state)
+
+
+def _publish(router: Router, sender: str, serial: int, messages: bytes) -> None:
+    """Deliver another group's messages. They are not data, so `relayed` is in no snapshot."""
+    relayed = router.relayed
+    last = relayed.pop(sender, 0)
+    relayed[sender] = max(last, serial)
+    if len(relayed) > SENDERS_MAX:
+        del relayed[next(iter(relayed))]
+    if serial > last:
+        for channel, text in unpackb(messages):
+            router.store.channels.publish(channel, text)
+
+
+class Entries(Moves):
+    """The entries of one group. Only group 0 has those that raise the directory's version."""
+
+    def __init__(self, node: Any, state: State) -> None:
+        super().__init__(node.store, state)
+        self._node = node
+
+    def do_adopt(self, encoded: bytes) -> None:
+        """Take over the shared state. The first time, this makes the group part of the cluster."""
+        newer = decode(encoded, Shared)
+        if newer.directory.version > self.state.directory.version:
+            shared.adopt(self._node, newer.content)
+            self.state.directory = newer.directory
+            self.state.claims = self.state.claims or [Claim(1, FIRST, ALL)]
+
+    def do_register(self, number: Number, listing: Listing, is_new: bool) -> None:
+        """Add a group to the directory, or update its members."""
+        directory = self.state.directory
+        known = directory.groups.get(number, listing if is_new else None)
+        if known is None or known.token != listing.token:
+            raise CommandError(
+                f"the cluster knows another group {number}; start that group with its files, or "
+                "choose an unused number"
+            )
+        directory.groups[number] = Listing(known.token, listing.members, known.is_leaving)
+        directory.version += 1
+
+    def do_unregister(self, token: str, is_final: bool) -> None:
+        """Mark a group as leaving, or remove it."""
+        directory = self.state.directory
+        for number, listing in list(directory.groups.items()):
+            if listing.token == token:
+                listing.is_leaving = True
+                self.state.shares.pop(number, None)
+                if is_final:
+                    del directory.groups[number]
+        directory.version += 1
+
+    def do_change(self, words: bytes, has_password: bool) -> Any:
+        """Change users, functions or settings."""
+        result = shared.change(self._node, unpackb(words))
+        if has_password:
+            shared.close(self.store)
+        self.state.directory.version += 1
+        return result
+
+    def do_close(self) -> None:
+        """A node asks for a password, so no other node may stay open."""
+        shared.close(self.store)
+        self.state.directory.version += 1

@@ -1,0 +1,82 @@
+"""Keeps a node's map fresh. Every node asks every other group for a report a few times a second."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import lru_cache
+from typing import Final
+
+from pyraft_fast.errors import RaftException
+from pyraft_fast.limits import MEMBERS_MAX
+from pyraft_fast.sharding.links import Links
+from pyraft_fast.sharding.replica import Replica
+from pyraft_fast.sharding.state import Listing, Member
+from pyraft_fast.sharding.topology import Report
+from pyraft_fast.worker.admin.cluster import node_id
+from pyraft_fast.worker.admin.info import is_down
+from pyraft_fast.worker.marks import marks_of
+
+POLL_SECONDS: Final = 0.3
+HURRIED_SECONDS: Final = 0.1  # while a group elects a leader
+ANSWER_SECONDS: Final = 0.5
+DOWN_SECONDS: Final = 3.0  # without a report, before a group is shown as failed
+
+
+@lru_cache(MEMBERS_MAX)
+def member_id(token: str, nid: str) -> str:
+    """The id that clients see. Node 1 of one group must not look like node 1 of another."""
+    return node_id(f"{token}/{nid}")
+
+
+def listing_of(replica: Replica, token: str) -> Listing:
+    """This node's group, as the directory should list it."""
+    members = [Member(member_id(token, one["nid"]), one["addr"]) for one in replica.members()]
+    return Listing(token, members)
+
+
+class Gossip:
+    """Loop thread only."""
+
+    def __init__(self, replica: Replica, links: Links) -> None:
+        self._replica, self._links = replica, links
+        self._topology = replica.router.topology
+        rows = replica.host.worker_map[0].table.all_rows()
+        self._commands = [row.name for row in rows if marks_of(row.function).machine]
+
+    def report(self) -> Report:
+        """Describe this node's group, and update the map with that."""
+        replica, state = self._replica, self._replica.router.joined
+        nid, token = replica.settings.nid, state.token
+        first = member_id(token, replica.leader or nid)
+        members = sorted(listing_of(replica, token).members, key=lambda one: one.id != first)
+        down = [
+            member_id(token, one["nid"])
+            for one in replica.members()
+            if one["nid"] != replica.leader
+            and (is_down({"nid": nid}, one) or not one.get("ready", True))
+        ]
+        claims, version = self._topology.claims, state.directory.version
+        report = Report(members, replica.is_current, down, claims, version, self._commands)
+        self._topology.hear(state.number, report)
+        return report
+
+    async def follow(self, group: int) -> None:
+        """Poll a group for as long as it is in the directory."""
+        replica, topology = self._replica, self._topology
+        heard_at, is_lost = replica.loop.time(), False
+        while group in topology.reports and not replica.is_stopped:
+            pause = POLL_SECONDS
+            try:
+                report = await self._links.call(
+                    group, "report", kind=Report, seconds=ANSWER_SECONDS
+                )
+            except RaftException as error:
+                if replica.loop.time() - heard_at < DOWN_SECONDS:
+                    pause = HURRIED_SECONDS
+                elif not is_lost and group in topology.reports:
+                    is_lost, topology.reports[group].is_serving = True, False
+                    replica.host.log_warn(f"lost contact with {error}")
+            else:
+                topology.hear(group, report)
+                heard_at, is_lost = replica.loop.time(), False
+            await asyncio.sleep(pause)

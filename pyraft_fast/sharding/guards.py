@@ -1,0 +1,151 @@
+"""Wraps handlers so that they see and change only the keys of slots that this group serves."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any, Final
+
+from pyraft_fast._routing import Checked, keys_in, slot_of
+from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.sharding import keys
+from pyraft_fast.sharding.entries import apply_entry
+from pyraft_fast.sharding.moves import Moves
+from pyraft_fast.sharding.router import Router
+from pyraft_fast.sharding.shared import CHANGES, FUNCTION
+from pyraft_fast.sharding.state import ENTRY
+from pyraft_fast.worker.acl.acting import CARRIERS
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.data.watches import WATCH
+from pyraft_fast.worker.marks import marks_of
+from pyraft_fast.worker.records import OURS
+from pyraft_fast.worker.waiting import waits
+from pyraft_fast.worker.words import Handler, Words
+
+SCRIPTS: Final = frozenset({*CARRIERS, *CARRIERS.values()})
+
+
+def guarded(router: Router, name: str, handler: Handler, run: Handler, writes: bool) -> Handler:
+    """Return what runs in place of `run`, which is the command's `handler` or stands in for it."""
+    if router.state is None:
+        return run
+    if bypasses_slots(name, handler):
+        return _refuse_handler
+    if name == FUNCTION:
+        return _refuse_unshared
+    if name in _SPECIAL:
+        return partial(_SPECIAL[name], router, run)
+
+    def checked(node: Any, words: Words) -> Any:
+        error = keys.unsupported(name, words)
+        if error is not None:
+            raise error
+        router.check(router.slot(name, words))
+        if writes:
+            router.note_write(name, words)
+        return run(node, words)
+
+    def script(node: Any, words: Words) -> Any:
+        slot = router.slot(name, words)
+        router.check(slot)
+        router.script_slot = slot
+        try:
+            return run(node, words)
+        finally:
+            router.script_slot = None
+
+    route = router.route(name)
+    if route is None:
+        return checked if name in keys.UNSUPPORTED else run
+    if name in SCRIPTS:
+        return script
+    return checked if name in keys.SORTS or waits(handler) else Checked(route, run, checked).run
+
+
+def guarded_entry(router: Router, name: str, handler: Handler | None) -> Handler | None:
+    """Like `guarded`, for an entry of the system's own.
+
+    The result is a function, since `Rows` would take a `partial` for a program's handler.
+    """
+    if name == ENTRY:
+        return lambda node, words: apply_entry(router, node, words)
+    if router.state is None or handler is None:
+        return handler
+    if name in CHANGES:
+        return _refuse_unshared
+    if name == WATCH:
+        return lambda node, words: _watch(router, handler, node, words)
+    return handler
+
+
+def bypasses_slots(name: str, handler: Handler) -> bool:
+    """Whether it is a program's handler, or a built-in one under another name."""
+    if (name in OURS and OURS[name].function is handler) or marks_of(handler).machine:
+        return False
+    is_ours = str(getattr(handler, "__module__", "")).startswith("pyraft_fast.")
+    return not is_ours or any(command.function is handler for command in OURS.values())
+
+
+def _refuse_handler(node: Any, words: Words) -> None:
+    raise CommandError(
+        f"handler '{words[0]}' cannot run in a cluster of several groups, because its keys are "
+        "not known; use a typed machine or a script"
+    )
+
+
+def _refuse_unshared(node: Any, words: Words) -> None:
+    raise TryAgain("the cluster has just been divided into groups; send the command again")
+
+
+def _watch(router: Router, run: Handler, node: Any, words: Words) -> Any:
+    for key in words[2]:
+        router.check(slot_of(key))
+    return run(node, words)
+
+
+def _evict(router: Router, run: Handler, node: Any, words: Words) -> Any:
+    words = [*words[:2], *filter(router.serves, words[2:])]
+    router.note_write(keys.EVICT, words)
+    return run(node, words)
+
+
+def _flush(router: Router, run: Handler, node: Any, words: Words) -> Any:
+    Moves(router.store, router.joined).interrupt()
+    router.save(router.joined)
+    return run(node, words)
+
+
+def _visible(router: Router, found: list[Any]) -> list[Any]:
+    state = router.joined
+    return keys_in(found, state.owned.flags) if state.hidden else found
+
+
+def _keys(router: Router, run: Handler, node: Any, words: Words) -> Any:
+    return _visible(router, run(node, words))
+
+
+def _scan(router: Router, run: Handler, node: Any, words: Words) -> Any:
+    cursor, found = run(node, words)
+    return [cursor, _visible(router, found)]
+
+
+def _dbsize(router: Router, run: Handler, node: Any, words: Words) -> Any:
+    count, hidden = run(node, words), router.joined.hidden
+    if not hidden:
+        return count
+    store: Store = node.store
+    found = keys_in(dict.keys(store.data), hidden.flags)
+    return count - (sum(map(store.check_ttl, found)) if store.has_due else len(found))
+
+
+def _randomkey(router: Router, run: Handler, node: Any, words: Words) -> Any:
+    for _ in range(100):
+        key = run(node, words)
+        if key is None or _visible(router, [key]):
+            return key
+    return next(iter(_visible(router, node.store.live_keys())), None)
+
+
+_SPECIAL: Final = {
+    keys.EVICT: _evict, "flushall": _flush, "flushdb": _flush,
+    "dbsize": _dbsize, "keys": _keys, "randomkey": _randomkey, "scan": _scan,
+}  # fmt: skip

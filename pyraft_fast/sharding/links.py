@@ -1,0 +1,131 @@
+"""Calls to other groups: `RAFT.LINK CALL sender receiver verb arguments`.
+
+Sender and receiver are the tokens of their groups, so a call never runs in a group that merely has
+the right address. Any member can answer. `requests` has the verbs.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any, Final
+
+from pyraft_fast._resp import encode_command
+from pyraft_fast.address import parse_address
+from pyraft_fast.client.coroutines import Line
+from pyraft_fast.client.failures import OURS, failure_of
+from pyraft_fast.errors import (
+    ClusterDown,
+    CommandError,
+    OutOfMemory,
+    RaftException,
+    ReplyError,
+    Uncertain,
+)
+from pyraft_fast.limits import MIB
+from pyraft_fast.sharding.codec import decode, encode
+from pyraft_fast.sharding.replica import Replica
+from pyraft_fast.sharding.state import FIRST
+from pyraft_fast.sharding.trust import Trust
+from pyraft_fast.worker.words import raw
+
+CALL_SECONDS: Final = 3.0  # a healthy node answers within 2.5
+LONG_CALL_SECONDS: Final = 30.0  # for more than a MiB
+CONNECT_SECONDS: Final = 1.0
+IDLE_LINES_MAX: Final = 4  # per address
+NOT_REPEATED: Final = frozenset({"change", "write"})  # all other verbs are idempotent
+
+
+async def _ask(line: Line, *words: Any) -> bytes:
+    reply = await line.ask(encode_command(["RAFT.LINK", *words]))[0]
+    if not isinstance(reply, ReplyError):
+        return raw(str(reply))
+    if str(reply).startswith(("ERR unknown command", "ERR max number of clients")):
+        raise ClusterDown(str(reply)[:100])  # about this node, not about the call
+    raise failure_of(reply, OURS)
+
+
+class Links:
+    """One node's connections to other groups. Each carries one call at a time."""
+
+    def __init__(self, replica: Replica, trust: Trust) -> None:
+        self._replica = replica
+        self._trust = trust
+        self._idle: dict[tuple[str, float], list[Line]] = {}
+        self._failed: dict[int, dict[str, float]] = {}  # by group: when each address last failed
+
+    async def call(
+        self, group: int, verb: str, *arguments: Any, kind: Any = Any, seconds: float = CALL_SECONDS
+    ) -> Any:
+        """Try the members of a group in turn, and return a result of type `kind`.
+
+        Raises Uncertain if the call may have run, and another RaftException if it has not.
+        """
+        state, payload = self._replica.router.state, encode(arguments)
+        failure: RaftException = ClusterDown(f"group {group} is not known")
+        if state is None or (state.cluster and group not in state.directory.groups):
+            raise failure
+        receiver = state.directory.groups[group].token if state.cluster else ""
+        words = "CALL", state.token, receiver, verb, payload
+        for address in self._addresses(group):
+            try:
+                limit = LONG_CALL_SECONDS if len(payload) > MIB else seconds
+                return decode(await self._exchange(address, limit, words), kind)
+            except (CommandError, OutOfMemory):
+                raise
+            except RaftException as error:
+                self._failed[group][address] = self._replica.loop.time()
+                if not isinstance(failure, Uncertain):
+                    told = Uncertain if isinstance(error, Uncertain) else ClusterDown
+                    failure = told(f"group {group} at {address}: {error}")
+                if isinstance(error, Uncertain) and verb in NOT_REPEATED:
+                    break
+        raise failure
+
+    def _addresses(self, group: int) -> list[str]:
+        """The leader comes first, unless it has failed within the last few seconds."""
+        router, now = self._replica.router, self._replica.loop.time()
+        known = []
+        if group in router.topology.reports:
+            listed = router.joined.directory.groups[group].members
+            known = [one.address for one in router.topology.reports[group].members + listed]
+        if group == FIRST and self._replica.settings.group_seeds:
+            known += self._replica.settings.group_seeds.split(",")
+        before = self._failed.get(group, {})
+        failed = {address: at for address, at in before.items() if now - at < CALL_SECONDS}
+        self._failed[group] = failed
+        return sorted(dict.fromkeys(known), key=lambda address: failed.get(address, 0.0))
+
+    async def _exchange(self, address: str, seconds: float, words: tuple[Any, ...]) -> bytes:
+        idle = self._idle.setdefault((address, seconds), [])
+        idle[:] = [line for line in idle if line.is_open]
+        try:
+            line = idle.pop() if idle else await self._connect(address, seconds)
+        except OSError as error:
+            raise ClusterDown(str(error)) from None
+        try:
+            return await _ask(line, *words)
+        except OSError as error:
+            raise Uncertain(str(error)) from None
+        finally:
+            if len(idle) < IDLE_LINES_MAX and not self._replica.is_stopped:
+                idle.append(line)
+            else:
+                line.close()
+
+    async def _connect(self, address: str, seconds: float) -> Line:
+        if self._replica.is_stopped:
+            raise ClusterDown("this node is stopping")
+        limit = min(seconds, CONNECT_SECONDS)
+        line = await Line.open(parse_address(address), seconds, limit, self._trust.context)
+        try:
+            await self._trust.introduce(partial(_ask, line))
+        except BaseException:
+            line.close()
+            raise
+        return line
+
+    def close(self) -> None:
+        """Close the idle connections."""
+        for lines in self._idle.values():
+            for line in lines:
+                line.close()

@@ -1,0 +1,230 @@
+"""Decides whether this group serves a command.
+
+A command is checked twice. `admit` runs when it arrives, and redirects it early or lets it wait.
+`check` runs with its handler, at its place in the log, because the slot may have moved in between.
+Only the second check is needed for safety, and it depends on replicated state alone.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterable
+from typing import Any, Final
+
+from pyraft_fast._routing import CROSS_SLOT, NO_SLOT, Route, slot_of
+from pyraft_fast.errors import ClusterDown, CommandError, CrossSlot, RaftException, TryAgain
+from pyraft_fast.limits import SLOTS
+from pyraft_fast.sharding import keys
+from pyraft_fast.sharding.codec import decode, encode
+from pyraft_fast.sharding.state import ENTRY, FIRST, FROZEN, KEY, STORE, State
+from pyraft_fast.sharding.topology import Topology
+from pyraft_fast.worker.commands.once import NAME as ONCE
+from pyraft_fast.worker.data.agreement import unpinned
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.gate import Caller, Signature
+from pyraft_fast.worker.words import Handler, Words
+
+# The status of a slot. Commands run in the first two.
+SERVED, LEAVING, HALTED, ARRIVING, ELSEWHERE = range(5)
+WAIT_SECONDS: Final = 1.5  # for a move to finish, or for the group to join
+# A group that has not joined does not know the cluster's users, so it runs nothing else.
+BEFORE_JOINING: Final = frozenset({"multi", "ping", "quit", "raft.link", "reset"})
+
+
+class Touched:
+    """The keys and RAFT.ONCE sessions that have changed since a move last copied them."""
+
+    def __init__(self) -> None:
+        self.keys: dict[Any, None] = {}
+        self.sessions: dict[str, None] = {}
+        self.holds_clients = False  # new commands on the moving slots wait at this node
+
+    def __len__(self) -> int:
+        return len(self.keys) + len(self.sessions)
+
+
+class Router:
+    """One node's slot checks. `switched` is called when they begin. Loop thread only."""
+
+    def __init__(self, store: Store, switched: Callable[[], None]) -> None:
+        self.store = store
+        self.state: State | None = None  # None in a cluster of one group
+        self.table = bytearray([ELSEWHERE]) * SLOTS
+        self.topology = Topology()
+        self.touched: Touched | None = None  # only on the node that drives a move
+        self.script_slot: int | None = None  # while a script runs
+        self.commands: dict[str, Handler] = {}  # these replace built-in ones, and run locally
+        self.on_change: Callable[[], None] = lambda: None
+        self.obstacle = ""  # why the group has not joined yet
+        self.relayed: dict[str, int] = {}  # the last batch of messages from each foreign node
+        self._gate = store.databases.gate
+        self._switched = switched
+        self._routes: dict[str, Route] = {}
+
+    # State
+
+    @property
+    def joined(self) -> State:
+        """The state of a group that has joined its cluster. Raises ClusterDown before that."""
+        if self.state is None or not self.state.cluster:
+            raise self._not_joined()
+        return self.state
+
+    @property
+    def is_joining(self) -> bool:
+        """Whether this node is in a group that has yet to join its cluster."""
+        return self._gate.router is self and (self.state is None or not self.state.cluster)
+
+    def _not_joined(self) -> ClusterDown:
+        reason = f": {self.obstacle}" if self.obstacle else ""
+        return ClusterDown(f"this node's group has not joined the cluster yet{reason}")
+
+    def load(self) -> None:
+        """Read the state from a snapshot that was just loaded."""
+        stored = self.store.databases.enter(STORE).data.look(KEY)
+        if stored is not None:
+            self._follow(decode(stored, State))
+
+    def save(self, state: State) -> None:
+        """Store the state that a log entry has changed."""
+        self.store.databases.change(STORE, ENTRY, lambda store: store.put(KEY, encode(state)))
+        self._follow(state)
+
+    def _follow(self, state: State) -> None:
+        before, self.state = self.state, state
+        self.table[:] = bytes([ELSEWHERE]) * SLOTS
+        state.owned.mark(self.table, SERVED)
+        if state.export is not None:
+            move = state.export.move
+            move.slots.mark(self.table, HALTED if move.phase == FROZEN else LEAVING)
+        if state.incoming is not None:
+            state.incoming.attempt.move.slots.mark(self.table, ARRIVING)
+        self.topology.follow(state)
+        if before is None:
+            self._gate.router = self
+            self.store.changes.hides_expiry = self._expired
+            self._switched()
+        self.on_change()
+
+    def route(self, name: str) -> Route | None:
+        """The route of a command that has keys."""
+        if name not in self._routes and self.state is not None and keys.has_keys(name):
+            self._routes[name] = Route(self.table, keys.finder(name))
+        return self._routes.get(name)
+
+    def slot(self, name: str, words: Words) -> int:
+        """The slot of a call, NO_SLOT or CROSS_SLOT."""
+        route = self.route(name)
+        return NO_SLOT if route is None else route.slot(words)
+
+    def common_slot(self, commands: Iterable[tuple[Signature, Words]]) -> int | None:
+        """The slot of a transaction, if it has keys. Raises CrossSlot."""
+        slots = {self.slot(command.name, words) for command, words in commands} - {NO_SLOT}
+        if len(slots) > 1 or CROSS_SLOT in slots:
+            raise CrossSlot
+        return slots.pop() if slots else None
+
+    # When a command arrives
+
+    def admit(self, caller: Caller, command: Signature, words: Words) -> Any:
+        """The gate's verdict on a command that is not simply in a served slot."""
+        if caller.is_nested:
+            return None if self.script_slot is None else self._admit_from_script(command, words)
+        if caller.is_resuming:
+            return None
+        if self.state is None or not self.state.cluster:
+            return self._admit_early(caller, command)
+        slot = self.slot(command.name, words)
+        if slot == NO_SLOT:
+            if caller.is_queueing and command.name in {*self.commands, *keys.FLUSHES}:
+                return CommandError("Command not allowed inside a transaction")
+            return keys.unsupported(command.name, words)
+        if slot == CROSS_SLOT:
+            return CrossSlot()
+        status = self.table[slot]
+        is_held = status == LEAVING and self.touched is not None and self.touched.holds_clients
+        if (status == HALTED or is_held) and not caller.is_queueing:
+            return self._wait(caller, TryAgain(f"slot {slot} is moving to another group"))
+        # This node may be behind its own group. Then a redirection would bounce back, so the
+        # command goes on to the check that sees current data.
+        may_be_ours = status == ARRIVING or self.topology.owners[slot] == self.state.number
+        if status < ARRIVING or ((may_be_ours or self._gate.startup) and not command.needs_data):
+            return None
+        return self.topology.redirect(slot)
+
+    def _admit_early(self, caller: Caller, command: Signature) -> Any:
+        uses_data = command.read or command.write
+        if not uses_data and (self._gate.startup is not None or not caller.is_client):
+            return None  # the gate's rules for a starting node have allowed it
+        if command.name in BEFORE_JOINING:
+            return None
+        return self._wait(caller, self._not_joined())
+
+    def _wait(self, caller: Caller, error: RaftException) -> Any:
+        if self._gate.closed is not None or not caller.wait_seconds:
+            return self._gate.closed or error
+        return self._gate.wait(caller, error, WAIT_SECONDS)
+
+    def unknown(self, words: Words) -> RaftException | None:
+        """The redirection for a command that this node lacks, if group 0 has it."""
+        if not words or self.state is None or self.state.number == FIRST:
+            return None
+        return self.topology.redirect_machine(unpinned(str(words[0]).lower()))
+
+    # When a command runs
+
+    def check(self, slot: int) -> None:
+        """Raise RaftException unless commands on this slot may run here now.
+
+        A command that was overtaken by the freeze of its slot is sent to this group's own leader.
+        Every cluster client follows that at once, and then waits there for the outcome.
+        """
+        if slot == CROSS_SLOT:
+            raise CrossSlot
+        if slot != NO_SLOT and (error := self.refusal(slot)):
+            raise error
+
+    def refusal(self, slot: int) -> RaftException | None:
+        """The error that `check` would raise for one slot. A cluster of one group has none."""
+        is_served = self.state is None or self.table[slot] <= LEAVING
+        return None if is_served else self.topology.redirect(slot)
+
+    def serves(self, key: Any) -> bool:
+        """Whether commands on this key may run here now."""
+        return self.table[slot_of(key)] <= LEAVING
+
+    def note_write(self, name: str, words: Words) -> None:
+        """Record the keys of a write, if this node is copying them."""
+        touched = self.touched
+        if touched is None:
+            return
+        for key in keys.keys_of(name, words):
+            if self.table[slot_of(key)] == LEAVING:
+                if name == ONCE:
+                    touched.sessions[str(words[1])] = None
+                with contextlib.suppress(TypeError):  # unhashable, so its handler fails as well
+                    touched.keys[key] = None
+
+    def _admit_from_script(self, command: Signature, words: Words) -> RaftException | None:
+        """Keep a script in one slot. It can store these errors, so they name no address."""
+        name = command.name
+        if name in keys.LISTINGS or name in keys.FLUSHES:
+            return CommandError(f"{name.upper()} is not allowed from scripts in cluster mode")
+        error, slot = keys.unsupported(name, words), self.slot(name, words)
+        if error is not None or slot == NO_SLOT:
+            return error
+        if slot == CROSS_SLOT or self.script_slot not in (NO_SLOT, slot):
+            return CommandError("Script attempted to access keys that do not hash to the same slot")
+        if self.table[slot] > LEAVING:
+            return CommandError("Script attempted to access a non local key in a cluster node")
+        self.script_slot = slot
+        if command.write:
+            self.note_write(name, words)
+        return None
+
+    def _expired(self, key: Any) -> bool:
+        """Whether clients must not hear of an expired key, because another group has it."""
+        status = self.table[slot_of(key)]
+        if status == LEAVING and self.touched is not None:
+            self.touched.keys[key] = None  # its copy lives a little longer, and must not return
+        return status >= ARRIVING

@@ -1,0 +1,242 @@
+"""The entries of a move, applied by hand in the orders that faults produce."""
+
+import argparse
+import binascii
+from random import Random
+from types import SimpleNamespace
+
+import pytest
+
+from pyraft_fast import RaftNode, raft
+from pyraft_fast._routing import slot_of
+from pyraft_fast.errors import CommandError, ConfigError, Moved, TryAgain
+from pyraft_fast.moving.rebalance import plan
+from pyraft_fast.sharding import chunks, keys
+from pyraft_fast.sharding.backups import merge
+from pyraft_fast.sharding.codec import encode
+from pyraft_fast.sharding.entries import apply_entry
+from pyraft_fast.sharding.guards import guarded
+from pyraft_fast.sharding.router import Router, Touched
+from pyraft_fast.sharding.shared import Shared, content_of
+from pyraft_fast.sharding.slots import ALL, NONE, Slots
+from pyraft_fast.sharding.state import ENTRY, LEVEL, Listing, Member
+from pyraft_fast.storage.snapshot import Meta, read_items, write_snapshot
+from pyraft_fast.worker.data.agreement import Agreement
+from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.records import OURS, READ, WRITE
+
+UPPER = Slots.share(1, 2)  # has "a" and "d", but not "b"
+
+
+class Group:
+    def __init__(self, number, now_ms):
+        self.store = Store()
+        self.store.agree(Agreement(LEVEL))
+        self.store.begin(now_ms)
+        self.node = SimpleNamespace(store=self.store, random=Random(1))
+        self.router = Router(self.store, lambda: None)
+        self.listing = Listing(f"g{number}", [Member(str(number), f"127.0.0.1:{number + 1}")])
+        self.log("begin", number, 1, self.listing)
+        self.state = self.router.state
+
+    def log(self, verb, *arguments):
+        return apply_entry(self.router, self.node, [ENTRY, verb, encode(arguments)])
+
+    def run(self, line):
+        words = line.split()
+        function, writes = OURS[words[0]].function, OURS[words[0]].kind == WRITE
+        return guarded(self.router, words[0], function, function, writes)(self.node, words)
+
+    def changes(self):
+        return chunks.take_chunk(self.store, self.router.touched)
+
+    def save(self, path):
+        meta = Meta(0, 1, 1, 0, b"", {}, 0, agreement=self.store.agreement.encode())
+        write_snapshot(str(path), meta, self.store.dump_items())
+        return str(path)
+
+
+@pytest.fixture
+def moving():
+    """A source and a target, in the middle of attempt 1. The key "a" has been copied."""
+    source, target = Group(0, 1000), Group(1, 500_000)
+    source.log("register", 1, target.listing, True)
+    target.log("adopt", encode(Shared(source.state.directory, content_of(source.store))))
+    source.log("plan", [(1, UPPER)])
+    source.log("export")
+    source.router.touched = Touched()
+    target.log("import", source.state.export)
+    source.run("set a 1 px 100")
+    source.run("set b 1")
+    target.log("put", "g0", 1, 0, source.changes(), False)
+    return source, target
+
+
+def take(source, target):
+    source.log("freeze", 1)
+    target.log("put", "g0", 1, target.state.incoming.chunks, source.changes(), True)
+
+
+def test_keys_are_hidden_until_they_are_taken_and_after_they_are_given(moving):
+    source, target = moving
+    hidden = ["dbsize", "keys *", "scan 0", "randomkey", "raft.evict allkeys a"]
+    assert list(map(target.run, hidden)) == [0, [], ["0", []], None, 0]
+    take(source, target)
+    assert (target.run("get a"), target.run("pttl a"), source.run("get b")) == ("1", 100, "1")
+    with pytest.raises(Moved):
+        source.run("get a")
+    source.log("finish", 1, True, "", False)
+    assert list(map(source.run, hidden)) == [1, ["b"], ["0", ["b"]], "b", 0]
+
+
+@pytest.mark.parametrize("removal", ["del a", "raft.evict allkeys a", "move a 1", "expiry"])
+def test_a_key_that_goes_after_it_was_copied_stays_gone(moving, removal):
+    source, target = moving
+    source.store.begin(1100) if removal == "expiry" else source.run(removal)
+    take(source, target)
+    assert target.run("get a") is None
+
+
+def test_a_late_chunk_changes_nothing(moving):
+    source, target = moving
+    sent = [(source.run("incr a"), source.changes()) for _ in range(2)]
+    for place in (1, 2, 1):
+        target.log("put", "g0", 1, place, sent[place - 1][1], False)
+    with pytest.raises(TryAgain):
+        target.log("put", "g0", 1, 4, source.changes(), True)
+    take(source, target)
+    assert target.run("get a") == "3"
+
+
+def test_only_the_target_ends_a_frozen_attempt(moving):
+    source, target = moving
+    attempt = source.state.export
+    source.log("freeze", 1)
+    source.log("abort", 1, "", True)
+    source.log("cancel")
+    for line, error in (("get a", Moved), ("flushall", TryAgain)):
+        with pytest.raises(error):
+            source.run(line)
+    source.log("finish", 1, target.log("settle", "g0", 1, ""), "", True)
+    target.log("drop", target.state.stale_version, chunks.take_names(["a"]), True)
+    for group, *late in (
+        (target, "import", attempt), (target, "put", "g0", 1, 1, source.changes(), True),
+        (source, "freeze", 1),
+    ):  # fmt: skip
+        with pytest.raises(TryAgain):
+            group.log(*late)
+    assert (source.run("get a"), target.state.owned) == ("1", NONE)
+    assert source.state.history[0].phase == "cancelled"
+
+
+def test_slots_return_only_when_their_old_keys_are_gone(moving):
+    source, target = moving
+    take(source, target)
+    source.log("finish", 1, target.log("settle", "g0", 1, ""), "", True)
+    target.log("plan", [(0, UPPER)])
+    target.log("export")
+    with pytest.raises(TryAgain):
+        source.log("import", target.state.export)
+    drop = "drop", source.state.stale_version, chunks.take_names(["a"]), True
+    source.log(*drop)
+    source.log("import", target.state.export)
+    with pytest.raises(TryAgain):
+        source.log(*drop)
+
+
+@pytest.mark.parametrize("flushed", [0, 1])
+def test_a_flush_ends_the_attempt(moving, flushed):
+    source, target = moving
+    moving[flushed].run("flushall")
+    with pytest.raises(TryAgain):
+        source.log("freeze", 1)
+        target.log("put", "g0", 1, 1, source.changes(), True)
+
+
+def test_a_key_that_is_too_large_is_named(moving, monkeypatch):
+    monkeypatch.setattr(chunks, "MOVED_KEY_BYTES_MAX", 50)
+    moving[0].run("set d " + "x" * 50)
+    with pytest.raises(CommandError, match="key 'd' has more than 50"):
+        moving[0].changes()
+
+
+def test_a_backup_has_each_key_once(moving, tmp_path):
+    source, target = moving
+    source.run("incr a")
+    before, whole = [source.save(tmp_path / "0"), target.save(tmp_path / "1")], str(tmp_path / "w")
+    merge(before, whole)
+    assert [item.value for item in read_items(whole) if item.key == "a"] == ["2"]
+    take(source, target)
+    source.log("finish", 1, True, "", False)
+    for mixed in (
+        [before[0], target.save(tmp_path / "2")],
+        [source.save(tmp_path / "3"), before[1]],
+    ):
+        with pytest.raises(TryAgain):
+            merge(mixed, whole)
+
+
+@pytest.mark.parametrize("handler", [lambda node, words: None, OURS["set"].function])
+def test_handlers_that_a_program_adds_later_are_refused(moving, handler):
+    run = guarded(moving[0].router, "put", handler, handler, True)
+    with pytest.raises(CommandError, match="its keys are not known"):
+        run(moving[0].node, ["put", "a", "1"])
+
+
+def test_every_command_on_data_has_a_rule():
+    """A new command without keys must be put into one of the sets in `sharding.keys`, or here."""
+    uses_no_keys = [
+        "function",
+        "publish",
+        "raft.clock",
+        "raft.end",
+        "raft.shutdown",
+        "raft.upgrade",
+        "script",
+    ]
+    known = {*uses_no_keys, keys.EVICT, *keys.FLUSHES, *keys.LISTINGS, *keys.UNSUPPORTED}
+    names = {name for name, command in OURS.items() if command.kind in (READ, WRITE)}
+    assert not {name for name in names - known if not keys.has_keys(name)}
+
+
+def test_slots_of_keys_follow_the_specification():
+    dice = Random(1)
+    for _ in range(3000):
+        key = bytes(dice.choices(b"{}ab\0\xc3\xa9", k=dice.randrange(8)))
+        tag, closed, _ = key.partition(b"{")[2].partition(b"}")
+        slot = binascii.crc_hqx(tag if tag and closed else key, 0) % 16384
+        assert slot_of(key) == slot_of(key.decode("utf-8", "surrogateescape")) == slot
+
+
+@pytest.mark.parametrize("before, after, moved", [(3, 3, 0), (3, 4, 4096), (4, 3, 4096)])
+def test_rebalancing_moves_as_few_slots_as_possible(before, after, moved):
+    owned = dict.fromkeys(range(after), NONE) | {n: Slots.share(n, before) for n in range(before)}
+    steps = plan(owned, range(after, before))
+    for source, target, slots in steps:
+        assert not slots - owned[source]
+        owned[source], owned[target] = owned[source] - slots, owned[target] | slots
+    assert all(len(owned[number]) - len(ALL) // after in (0, 1) for number in range(after))
+    assert sum(len(step.slots) for step in steps) == moved
+
+
+@pytest.mark.parametrize(
+    "given, error",
+    [
+        ({"group_count": 2}, "name it with --group"),
+        ({"group_number": 1}, "--group-seeds"),
+        ({"group_number": 0, "password": "pw"}, "--cluster-secret-file"),
+        ({"group_number": 1, "group_seeds": "a:1", "leader_tasks": [print]}, "only in group 0"),
+    ],
+)
+def test_settings_that_do_not_fit_groups(given, error):
+    with pytest.raises(ConfigError, match=error):
+        RaftNode("1", "127.0.0.1:5010", **given)
+
+
+def test_flags_of_a_program_do_not_divide_its_cluster():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--group-count")
+    parser.add_argument("--group-number")
+    raft.add_default_flags(parser)
+    given = raft.settings_of(parser.parse_args(["-a", "127.0.0.1:5010", "--group-number", "0"]))
+    assert (given["group_count"], given["group_number"]) == (1, None)

@@ -1,0 +1,115 @@
+"""Slots move between two simulated groups, and the simulation notices a broken move."""
+
+import asyncio
+from collections import Counter
+
+import pytest
+
+from pyraft_fast.sharding import chunks
+from pyraft_fast.sharding.moves import Moves
+from pyraft_fast.sharding.router import Router
+from tests.core.invariants import Broken
+from tests.samples import IS_LONG
+from tests.simulator.groups import Pair, simulate
+
+SETTLE = Moves.do_settle
+
+
+def never_taken(self, token: str, number: int, message: str) -> bool:
+    SETTLE(self, token, number, message)
+    return False
+
+
+BUGS = {
+    "changes are not copied": (Router, "note_write", lambda *_: None),
+    "slots are checked only on arrival": (Router, "check", lambda *_: None),
+    "sessions stay behind": (chunks, "_put_sessions", lambda *_: None),
+    "the source thaws by itself": (Moves, "do_settle", never_taken),
+}
+
+
+def test_histories_are_linearizable_while_slots_move():
+    seeds = range(100 if IS_LONG else 2)
+    counts = sum(map(simulate, seeds), Counter())
+    assert counts["moves: success"] > len(seeds)
+    assert counts["redirections"] and counts["repeated writes"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("bug", BUGS)
+def test_a_broken_move_is_noticed(bug, monkeypatch):
+    monkeypatch.setattr(*BUGS[bug])
+    with pytest.raises(Broken, match=r"linearizable|one owner|left behind|every move ends"):
+        for seed in range(30):
+            simulate(seed)
+
+
+def play(monkeypatch, scene):
+    """Run a coroutine on two healthy groups. "a" is in group 1, and "b" in group 0."""
+
+    def run(pair):
+        for group in pair.groups:
+            group.found()
+        pair.wait("both groups join", pair.is_at_rest)
+        leaders = [group.leader() for group in pair.groups]
+        pair.finish("the scene ends", [pair.spawn(scene(pair, *leaders))])
+        pair.world.run(pair.world.now + 0.01)  # raises what the scene raised
+
+    monkeypatch.setattr(Pair, "play", run)
+    simulate(1)
+
+
+def test_an_element_is_put_back_where_its_slot_is_now(monkeypatch):
+    async def scene(pair, first, second):
+        first.serving.soon(first.service.waits._put_back, ["lpush", "a", "job"], 0)
+        assert await pair.send(second, ["blpop", "a", 2], ["llen", "a"]) == [["a", "job"], 0]
+
+    play(monkeypatch, scene)
+
+
+def test_messages_arrive_once_and_in_order_over_bad_links(monkeypatch):
+    async def scene(pair, first, second):
+        line, heard = second.simulation.connections.dial(second), []
+        line.heard = lambda message: heard.append(int(message[2]))
+        await line.send("subscribe", "news")
+        pair.is_stormy = True
+        for number in range(80):
+            await pair.send(first, ["publish", "news", number])
+        await asyncio.sleep(3)
+        assert heard == list(range(80))
+
+    play(monkeypatch, scene)
+
+
+def test_frozen_slots_answer_tryagain_until_the_target_is_back(monkeypatch):
+    async def scene(pair, first, second):
+        target = pair.groups[1]
+        node = target.state.directory.groups[1].members[0].id
+        move = ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node]
+        await pair.send(first, ["set", "b", "1"], move)
+        while not getattr(first.service.shard.rows.router.touched, "holds_clients", False):
+            await asyncio.sleep(0.0001)
+        paused = [process for one in target.members() for process in one.pause("both")]
+        began = pair.world.now
+        refused, other = await pair.send(first, ["get", "b"], ["get", "c"])
+        assert str(refused).startswith("TRYAGAIN") and other is None
+        assert pair.world.now - began < 2.5
+        for process in paused:
+            process.go_on()
+        await pair.call(["get", "b"])
+        assert pair.history[-1].result == "1"
+
+    play(monkeypatch, scene)
+
+
+def test_a_node_that_is_cut_off_from_its_group_changes_nothing_in_others(monkeypatch):
+    async def scene(pair, first, second):
+        group, version = pair.groups[1], pair.groups[0].state.directory.version
+        lonely, other = (one for one in group.members() if one is not second)
+        for peer in (second, other):
+            group.network.cut(peer.host_ip, lonely.host_ip)
+        (reply,) = await pair.send(lonely, ["function", "flush"])
+        assert str(reply).startswith("CLUSTERDOWN")
+        assert pair.groups[0].state.directory.version == version
+
+    play(monkeypatch, scene)
