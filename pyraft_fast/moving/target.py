@@ -162,8 +162,8 @@ class Target:
             client.command(*(("PEXPIREAT", staging, end_ms) if end_ms else ("PERSIST", staging)))
             try:
                 client.command("RENAME", staging, key)
-            except CommandError:
-                if not end_ms:
+            except CommandError as error:
+                if not end_ms or "no such key" not in str(error):
                     raise
                 client.command("DEL", key)  # the deadline has already passed
         except (CommandError, NoPerm, OutOfMemory) as error:

@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.errors import Uncertain
+from pyraft_fast.errors import CommandError, Uncertain
 from pyraft_fast.moving.pieces import PIECE_BYTES, PIECE_WORDS
 from pyraft_fast.rdb.payload import dump_value
 from pyraft_fast.worker.commands.dumping import value_of
 from pyraft_fast.worker.data.codes import freeze
-from tests.rdb.local import LocalTarget
+from tests.rdb.local import LocalClient, LocalTarget
 from tests.worker.fake_node import START_MS
 
 LONG = "x" * (PIECE_BYTES // 3)
@@ -74,3 +74,16 @@ def test_an_interrupted_import_keeps_the_old_value_and_its_leftover_expires() ->
         target.put_payload(0, "s", 0, large_stream(5)("dump", "s"))
     target.node.clock_ms += 3_600_000
     assert (target.run("keys", "*"), target.run("get", "s")) == (["s"], "old")
+
+
+def test_a_refused_rename_is_reported_and_keeps_the_old_value(monkeypatch: Any) -> None:
+    def refuse_rename(client: LocalClient, *words: Any) -> Any:
+        if words[0] == "RENAME":
+            raise CommandError("refused")
+        return command(client, *words)
+
+    target, command = LocalTarget(), LocalClient.command
+    monkeypatch.setattr(LocalClient, "command", refuse_rename)
+    target.run("set", "key", "old")
+    target.put(0, "key", START_MS + 7, ("hash", VALUES["hash"]))
+    assert (target.run("get", "key"), target.refusals) == ("old", {(0, "key"): "refused"})
