@@ -1,10 +1,10 @@
-"""The `pyraft-fast` command: run a node, look into its files, measure, or save what is left.
+"""The `pyraft-fast` command: runs a node, or one of the tools for operators.
 
-Errors a user can cause end in one line on standard error: status 2 for flags that cannot be
-used, status 1 for a node that cannot start or had to stop.
+User errors are reported in one line on standard error. The exit status is 2 for invalid flags, and
+1 if a node cannot start or had to stop.
 
-What a command needs is imported by that command: a node starts without the rest, and Ctrl-C at any
-time from the first imports on ends without a traceback.
+Each subcommand imports its own modules. That keeps startup fast, and Ctrl-C during those imports
+exits without a traceback.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from collections.abc import Sequence
 
 from pyraft_fast.errors import ConfigError, RaftException, StorageError
 
-GC_THRESHOLDS = (20_000, 50, 100)  # a pipeline of commands makes some thousand lists and tuples
+GC_THRESHOLDS = (20_000, 50, 100)  # one pipeline creates thousands of lists and tuples
 RUN_HELP = """\
   pyraft-fast -a 127.0.0.1:5010 -i 1
   pyraft-fast -a 127.0.0.1:5010 -i 1 -e 2/127.0.0.1:5020,3/127.0.0.1:5030
@@ -58,13 +58,13 @@ def run_node(argv: Sequence[str]) -> int:
         return launch(argv, args)
     node = node_of(args)
     gc.collect()
-    gc.freeze()  # what is there now stays; commands come and go, and hold no cycles
+    gc.freeze()  # startup objects live forever, and commands create no cycles
     gc.set_threshold(*GC_THRESHOLDS)
     return node.run()
 
 
 def dump_files(argv: Sequence[str]) -> int:
-    """Print files of a node, a record a line."""
+    """Print a node's files, one record per line."""
     from pyraft_fast.storage.dump import lines
 
     parser = argparse.ArgumentParser(prog="pyraft-fast dump", description=dump_files.__doc__)
@@ -77,7 +77,7 @@ def dump_files(argv: Sequence[str]) -> int:
 
 
 def _put_out(text: str) -> None:
-    """Write to standard output; an empty text sees to it that all has left."""
+    """Write to standard output. An empty text flushes it."""
     if sys.stdout is None:
         raise StorageError("cannot write what is read: standard output is closed")
     try:
@@ -85,7 +85,7 @@ def _put_out(text: str) -> None:
         if not text:
             sys.stdout.flush()
     except BrokenPipeError:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # Python tries once more at its end
+        os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # Python flushes again at exit
         raise
     except OSError as error:
         raise StorageError(f"cannot write what is read: {error.strerror}", error.errno) from None
@@ -121,7 +121,7 @@ def backup(argv: Sequence[str]) -> int:
 
 
 def restore(argv: Sequence[str]) -> int:
-    """Put a backup where a new node begins with it; see `moving.restore`."""
+    """Prepare a new node to start from a backup; see `moving.restore`."""
     from pyraft_fast.moving.restore import run
 
     return run(argv, sys.stdout)

@@ -1,4 +1,4 @@
-"""The import law: which room may import which. Any other arrow fails."""
+"""The import rules: which package may import which. Any other import fails the test."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PACKAGE = ROOT / "pyraft_fast"
 GROUND = {"errors", "limits", "version", "address", "passwords", "read_level", "settings"}
 CODECS = {path.stem for path in (ROOT / "ext").glob("*.pyx")}
 
-# room -> rooms and modules of ours that it may import, itself aside
+# package -> the other packages and modules of ours that it may import
 LAW: dict[str, set[str]] = {
     "errors": set(),
     "limits": set(),
@@ -76,15 +76,15 @@ LAW: dict[str, set[str]] = {
     "__init__": GROUND | {"future", "machines", "node", "raft", "resp", "protocol"},
 }
 
-# What the rules may take from the standard library: no socket, file, clock or dice of their own.
+# The standard modules that the core may import. It must have no I/O, clock or randomness.
 CORE_STDLIB = {
     "__future__", "bisect", "collections", "dataclasses", "enum", "heapq", "itertools",
     "operator", "random", "typing",
 }  # fmt: skip
 
 
-# Modules import each other in one direction. Some name a class that stands on them, for its type
-# alone: they are listed under it, with the reason.
+# Imports flow in one direction. These exceptions import a class only for type annotations, and are
+# listed with the reason.
 BACKWARDS: dict[str, tuple[set[str], str]] = {
     "core.state": (
         {"core.leases", "core.reads"}, "parts of the state, which look at the rest",
@@ -159,7 +159,7 @@ NAMES = {name_of(path) for path in modules()}
 
 
 def for_types_alone(path: Path) -> set[int]:
-    """The lines that run for a type checker only."""
+    """The lines that only a type checker sees."""
     return {
         line
         for node in ast.walk(ast.parse(path.read_text()))
@@ -169,7 +169,7 @@ def for_types_alone(path: Path) -> set[int]:
 
 
 def arrows(path: Path) -> Iterator[tuple[str, int]]:
-    """Our modules that a module imports, each with the line."""
+    """The modules of ours that a module imports, with line numbers."""
     for node in ast.walk(ast.parse(path.read_text())):
         if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("pyraft_fast"):
             room = (node.module or "").removeprefix("pyraft_fast").removeprefix(".")
@@ -221,7 +221,7 @@ def test_the_rules_know_no_io_clock_or_dice(path: Path) -> None:
 
 
 def test_dice_are_only_typed_in_the_core() -> None:
-    """`random` may be imported for the type of the dice that are handed in, never rolled."""
+    """The core may import `random` only to annotate the generator that it is given."""
     for path in (PACKAGE / "core").glob("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):
             if not isinstance(node, ast.Attribute) or not isinstance(node.value, ast.Name):
