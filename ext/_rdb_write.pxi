@@ -109,6 +109,9 @@ cdef class Output:
         if value < 128 and not is_negative:
             self.little(value, 1)
             self.little(1, 1)
+        elif value + 4096 < 8192:  # 13 bits with a sign
+            self.big(0xC000 | value & 0x1FFF, 2)
+            self.little(2, 1)
         else:
             self.little(0xF4, 1)
             self.little(value, 8)
