@@ -24,10 +24,10 @@ RUN_HELP = """\
   pyraft-fast dump FILE        print a log or snapshot file as readable lines
   pyraft-fast replay FOLDER --program my_node.py
                                run the log of a node through changed handlers, before they are
-                               deployed, and list what they would do otherwise
+                               deployed, and list what they would do differently
   pyraft-fast backup ADDRESS FILE
                                write all data of a running cluster, as of one moment, to a file
-  pyraft-fast restore FILE     let a node that has no data yet begin a new cluster with a backup
+  pyraft-fast restore FILE     start a new cluster from a backup, on a node without data
   pyraft-fast import redis://HOST:PORT --to ADDRESS
                                copy from Redis or Valkey, or from one of its files, into a cluster
   pyraft-fast rebalance ADDRESS
@@ -35,7 +35,7 @@ RUN_HELP = """\
   pyraft-fast versions ADDRESS [--program my_node.py]
                                show the versions of a cluster, and what a program would do to it
   pyraft-fast bench            measure nodes beside redis-server and other peers on this machine
-  pyraft-fast recover          make a cluster of one of a survivor, when a majority is lost for
+  pyraft-fast recover          turn a survivor into a one-node cluster if a majority is lost for
                                good (see pyraft-fast recover --help)
 """
 

@@ -59,9 +59,10 @@ ENDED_AT_ONCE: Final = 1000  # sessions in one command
 # These commands apply to one connection or node, but a client uses several.
 REFUSED: Final = frozenset(
     {
-        "auth", "client", "discard", "exec", "hello", "monitor", "multi", "raft.link",
+        "auth", "client", "discard", "exec", "hello", "monitor", "multi", "raft.link", "replconf",
         "psubscribe", "punsubscribe", "quit", "raft.once", "raft.end", "reset", "select",
-        "shutdown", "ssubscribe", "subscribe", "sunsubscribe", "unsubscribe", "unwatch", "watch",
+        "shutdown", "ssubscribe", "subscribe", "sunsubscribe", "sync", "unsubscribe", "unwatch",
+        "watch",
     }
 )  # fmt: skip
 

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast.serving.clients.watching import Watching
+from pyraft_fast.serving.upgrades.agreeing import LEGACY
 from pyraft_fast.worker.types import RedisSet
 from tests.serving.fake import FakeLog, FakeNode, eventually, running, service
 from tests.serving.test_watching import talkers
@@ -174,6 +175,7 @@ def test_nodes_of_an_older_release_are_named(
 ) -> None:
     with running(tmp_path) as node, node.client() as client:
         monkeypatch.setattr(service(node).shard.versions, "_older", lambda level: ["2"])
+        monkeypatch.setitem(service(node).shard.versions._heard, "2", (LEGACY, 0.0))
         client.ask("SET k v")
         answers = client.ask("SELECT 1", "FLUSHDB", "SELECT 0", "COPY k k DB 1", "GET k")
         refused = "-TRYAGAIN 'select 1' was not executed: some nodes run an older release (2)"

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import _entry
+from pyraft_fast.serving.upgrades.agreeing import LEGACY
 from pyraft_fast.serving.upgrades.standstill import Unable, check_known
 from pyraft_fast.worker.commands import once
 from pyraft_fast.worker.data.agreement import Agreement, Meaning
@@ -268,6 +269,7 @@ def test_nodes_of_an_older_release_are_named(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(service(node).shard.versions, "_older", lambda level: ["2"])
+    monkeypatch.setitem(service(node).shard.versions._heard, "2", (LEGACY, 0.0))
     node.in_loop(lambda: node.store.agree(Agreement()))
     refused = "-TRYAGAIN 'raft.once' was not executed: some nodes run an older release (2)"
     assert Writer(node).write(1, "INCR n").startswith(refused)

@@ -17,6 +17,7 @@ from pyraft_fast import _entry
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.limits import WATCH_BYTES_MAX
 from pyraft_fast.serving.clients.watching import Watching
+from pyraft_fast.serving.upgrades.agreeing import LEGACY
 from pyraft_fast.serving.upgrades.standstill import Unable, check_known
 from pyraft_fast.worker.data import watches
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, Agreement, Meaning
@@ -303,6 +304,7 @@ def test_nodes_of_an_older_release_are_named(
 ) -> None:
     with running(tmp_path) as node, talkers(node.engine.port, 1) as (client,):
         monkeypatch.setattr(service(node).shard.versions, "_older", lambda level: ["2"])
+        monkeypatch.setitem(service(node).shard.versions._heard, "2", (LEGACY, 0.0))
         node.in_loop(lambda: node.store.agree(Agreement()))
         refused = "-'watch' was not executed: some nodes run an older release (2)"
         assert client.ask("WATCH k").startswith(refused)

@@ -246,7 +246,7 @@ class FakeDisk:
     def listdir(self, folder: str) -> list[str]:
         if self.dead:
             raise PowerLoss
-        found = [os.path.basename(path) for path in self.names]
+        found = [os.path.basename(path) for path in list(self.names)]
         self.random.shuffle(found)
         return found
 

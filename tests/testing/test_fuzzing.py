@@ -69,7 +69,7 @@ def test_an_invariant_is_held_after_each_step() -> None:
 
 
 def test_nodes_that_differ_are_found() -> None:
-    with pytest.raises(Fails, match=r"(?s)not every node.*cluster\[Mistakes\]\.\w+\("):
+    with pytest.raises(Fails, match=r"(?s)different data.*cluster\[Mistakes\]\.\w+\("):
         fuzz(Mistakes)
 
 

@@ -24,7 +24,7 @@ from pyraft_fast.rdb.files import Library, write_file
 from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.clients.parked import Parked
 from pyraft_fast.serving.snapshots.backups import IDLE_SECONDS
-from pyraft_fast.serving.snapshots.snapshot import fork, give_way
+from pyraft_fast.serving.snapshots.snapshot import close_all_but, fork, give_way
 from pyraft_fast.worker.commands.dumping import rdb_entries
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.records import Commands
@@ -127,9 +127,7 @@ def _write_and_exit(store: Store, file: Any) -> NoReturn:
         gc.disable()  # a collection would copy every page it marks
         give_way()
         signal.set_wakeup_fd(-1)
-        for fd in set(map(int, os.listdir("/proc/self/fd"))) - {file.fileno()}:
-            with contextlib.suppress(OSError):
-                os.close(fd)
+        close_all_but(file.fileno())
         marker = secrets.token_hex(20).encode()
         entries = rdb_entries(store.dump_items(), store.shift_ms)
         supported = (one for one in entries if isinstance(one, Library) or not one.trouble)

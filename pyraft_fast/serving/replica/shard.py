@@ -233,7 +233,7 @@ class Shard(VersionOwner):
         leads = now.role == "leader" and now.serving
         self.versions.lead(leads, self.applier.founded_ms >= self.started_ms)
         # A leader that still reads its log is shown as a follower, but nobody tells it the time.
-        self.clocks.role_changed(leads, now.serving and now is self._said)
+        self.clocks.role_changed(leads, now.serving and (self.is_current or now is self._said))
         self.update_serving()
         if self.gate.loading != (self._is_blocked or not self._is_whole):
             self.update_loading()  # what blocks a follower does not block a leader
