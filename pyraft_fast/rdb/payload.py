@@ -9,8 +9,7 @@ The layout:
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from io import BytesIO
+from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Final
 
@@ -85,12 +84,16 @@ def restore_libraries(data: bytes, accepts_newer: bool = False) -> list[bytes]:
 
 def seal(pieces: Iterable[bytes]) -> bytes:
     """Join the pieces of a payload, and append the version and the checksum."""
-    out, check = BytesIO(), 0
+    return b"".join(sealed_pieces(pieces))
+
+
+def sealed_pieces(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the pieces of a payload, then its version and its checksum."""
+    check = 0
     for piece in chain(pieces, [VERSION.to_bytes(2, "little")]):
         check = crc64(piece, check)
-        out.write(piece)
-    out.write(check.to_bytes(CHECK_BYTES, "little"))
-    return out.getvalue()
+        yield piece
+    yield check.to_bytes(CHECK_BYTES, "little")
 
 
 def version_of(data: bytes) -> int:

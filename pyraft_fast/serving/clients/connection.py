@@ -29,6 +29,7 @@ from pyraft_fast.protocol.replies import NO_REPLY
 from pyraft_fast.serving.clients import monitoring, transactions
 from pyraft_fast.serving.clients.connection_commands import MUTE, SKIP, SPEAK
 from pyraft_fast.serving.clients.front import Front
+from pyraft_fast.serving.clients.long_reads import in_steps
 from pyraft_fast.serving.clients.parked import Parked
 from pyraft_fast.serving.clients.subscribing import Listening
 from pyraft_fast.serving.replica.apply import Applier
@@ -250,6 +251,8 @@ class Connection(Origin):
                 row, words = front.permissions.signed(self, row, words)
             if row.waits_if is not None:
                 row = row.chosen_by(words)
+            elif row.is_long is not None and self.transaction is None and row.is_long(words):
+                row = in_steps(row, self.level, front.calls)
             if self.transaction is not None:
                 if not self.transaction.accept(self, row, words):
                     break

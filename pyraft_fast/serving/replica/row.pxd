@@ -19,6 +19,7 @@ cdef class Row(Signature):
     cdef public object noted
     cdef public Row whole
     cdef public object waits_if
+    cdef public object is_long
 
     cpdef Row chosen_by(self, words)
     cpdef perform(self, subject, words)

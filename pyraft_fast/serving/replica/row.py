@@ -59,6 +59,7 @@ class Row(Signature):
         self.noted: Noted | None = None  # the wrapper for entries that are digested
         self.whole = self  # for a blocking row, the underlying command
         self.waits_if: Callable[[Any], bool] | None = None  # which calls block, if not all
+        self.is_long: Callable[[Any], bool] | None = None  # which reads to run in steps
 
     def chosen_by(self, words: Any) -> Row:
         """The row that runs these words: XREAD without BLOCK, for example, is a plain read."""

@@ -20,6 +20,7 @@ from pyraft_fast.serving.upgrades.versions import Versions
 from pyraft_fast.sharding.guards import guarded, guarded_entry
 from pyraft_fast.sharding.router import Router
 from pyraft_fast.worker import table
+from pyraft_fast.worker.commands.dumping import do_dump, is_long_dump
 from pyraft_fast.worker.commands.once import do_once
 from pyraft_fast.worker.data.agreement import MACHINES_LEVEL, SYSTEM_OFFSET, unpinned
 from pyraft_fast.worker.data.databases import LEVEL, database_at, name_in, within
@@ -110,6 +111,9 @@ class Rows:
         if row is None or (low in GIVING_WAY and self._entry(0, low) is not None):
             row = self.find_at(offset, name)
         if row is not None and row.refusal is None:
+            entry = self._entry(0, low) if low == "dump" else None
+            if entry is not None and entry.function is do_dump:
+                row.is_long = partial(is_long_dump, self._host.store.databases.at(offset))
             self._cache(self.known_at(offset), name, row, version)
         return row
 

@@ -6,12 +6,14 @@ RESTORE puts the payload in the log, and every node decodes it to the same value
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from io import BytesIO
 from typing import Any, Final
 
 from pyraft_fast.errors import BadPayload, BusyKey, CommandError, WrongType
+from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.rdb.files import Entry, Key, Library
-from pyraft_fast.rdb.payload import dump_value, refuse_newer, restore_value, seal
+from pyraft_fast.rdb.payload import dump_value, refuse_newer, restore_value, seal, sealed_pieces
 from pyraft_fast.rdb.values import HASH, LIST, SET, SORTED_SET, STREAM, STRING, Value
 from pyraft_fast.rdb.writing import write_stream
 from pyraft_fast.worker.commands.keys import type_name
@@ -29,6 +31,8 @@ CODES: Final = {
     STRING: codes.PLAIN, LIST: codes.LIST, HASH: codes.HASH, SET: codes.SET,
     SORTED_SET: codes.SORTED_SET, STREAM: codes.STREAM,
 }  # fmt: skip
+LONG_STREAM_ENTRIES: Final = 50_000  # longer streams are dumped in steps
+STEP_BYTES: Final = 1 << 20
 FREQUENCY_MAX: Final = 255
 NEWER_FORMATS_LEVEL: Final = 3  # from this agreement level on, all nodes read Redis 8.6 and later
 
@@ -74,12 +78,14 @@ def rdb_entries(items: Iterable[Any], shift_ms: int) -> Iterator[Entry]:
 
 
 @COMMANDS.read("DUMP key", "2.6.0", "Returns a value as a payload for RESTORE.")
-def do_dump(node: Any, words: Words) -> bytes | None:
+def do_dump(node: Any, words: Words) -> bytes | Future | None:
     store: Store = node.store
     value = store.find(words[1])
     if value is None:
         return None
     if type(value) is Stream:
+        if store.chores.may_answer:
+            return _dump_in_steps(store, value)
         return seal(write_stream(freeze_head(value), value.entries.blocks, store.shift_ms))
     if type(value) is SortedSet:
         return dump_value((SORTED_SET, value.flat(0, len(value))))
@@ -89,6 +95,30 @@ def do_dump(node: Any, words: Words) -> bytes | None:
         return dump_value(value_of(*codes.freeze(value)), store.shift_ms)
     except CommandError as error:
         raise CommandError(f"this {type_name(value)} cannot be dumped: {error}") from None
+
+
+def is_long_dump(store: Store, words: Words) -> bool:
+    """Whether this DUMP should run in steps; see `serving.clients.long_reads`."""
+    value = dict.get(store.data, words[1])
+    return type(value) is Stream and value.entries.size > LONG_STREAM_ENTRIES
+
+
+def _dump_in_steps(store: Store, stream: Stream) -> Future:
+    blocks = [block[:] for block in stream.entries.blocks]  # the entries themselves never change
+    pieces = sealed_pieces(write_stream(freeze_head(stream), blocks, store.shift_ms))
+    payload, answer = BytesIO(), Future()
+
+    def step() -> bool:
+        end = payload.tell() + STEP_BYTES
+        for piece in pieces:
+            payload.write(piece)
+            if payload.tell() >= end:
+                return True
+        answer.set(payload.getvalue())
+        return False
+
+    store.chores.add(step)
+    return answer
 
 
 RESTORE_WORDS: Final = (

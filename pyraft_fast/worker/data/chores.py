@@ -16,11 +16,12 @@ Chore = Callable[[], bool]
 class Chores:
     """A round-robin queue of chores."""
 
-    __slots__ = ("_waiting", "wake")
+    __slots__ = ("_waiting", "may_answer", "wake")
 
     def __init__(self) -> None:
         self._waiting: deque[Chore] = deque()
         self.wake: Callable[[], object] | None = None
+        self.may_answer = False  # the running read may return a future that a chore sets
 
     def add(self, chore: Chore) -> None:
         """Queue a chore, unless it is already queued."""

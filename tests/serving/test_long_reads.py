@@ -1,0 +1,27 @@
+"""DUMP of a long stream lets other clients go on, and still shows one moment."""
+
+import pytest
+import redis
+
+from pyraft_fast.worker.commands import dumping
+from tests.serving.fake import eventually, running
+
+
+@pytest.mark.parametrize("database", [0, 2])
+def test_a_long_dump_holds_up_only_its_own_client(tmp_path, monkeypatch, database):
+    monkeypatch.setattr(dumping, "LONG_STREAM_ENTRIES", 10)
+    monkeypatch.setattr(dumping, "STEP_BYTES", 1)
+    with running(tmp_path) as node, redis.Redis("127.0.0.1", node.engine.port, database) as other:
+        other.eval("for i = 1, 250 do redis.call('xadd', 's', i, 'f', i) end", 0)
+        (at_once,) = other.pipeline().dump("s").execute()
+        chores, woken = node.store.chores, []
+        wake, chores.wake = chores.wake, lambda: woken.append(True)
+        with node.client() as client:
+            assert client.ask(f"select {database}") == "OK"
+            client.send("dump s", "xlen s")
+            eventually(lambda: woken)
+            assert other.xdel("s", 3, 250) == 2
+            node.in_loop(wake)
+            expected = b"$%d\r\n%b\r\n" % (len(at_once), at_once)
+            assert client.file.read(len(expected)) == expected
+            assert client.reply() == 248
