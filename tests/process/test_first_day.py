@@ -182,7 +182,7 @@ def test_a_folder_relative_to_one_that_is_gone_is_refused(
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["start"], "'start' is no command; there are backup, bench, dump, import, recover, "),
+        (["start"], "'start' is no command; there are backup, bench, dump, import, rebalance, "),
         (["-a", "127.0.0.1:5010", "--log-max", "0"], "--log-max: '0' is not a number"),
         (["-a", "127.0.0.1:5010", "--requirepass", ""], "--requirepass: the password is empty"),
         (["-a", "127.0.0.1:5010", "--heartbeat-ms", "5"], "--heartbeat-ms: '5' is not a number"),

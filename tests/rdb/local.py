@@ -28,6 +28,9 @@ class LocalClient:
         row = self.node.worker.table.resolve(words[0])
         return row.function(inside(self.node, self.database), words)
 
+    def groups(self) -> list[int]:
+        return []
+
     def batch(self, commands: list[Any]) -> list[Any]:
         replies = []
         for command in self.target.disturb(commands):

@@ -31,7 +31,7 @@ WAITING: Final[list[Bug]] = [
         "asleep-behind-snapshot",
         "who waits is not told of what a snapshot brought",
         ("serving.replica.shard:Shard._load_step", "self._owner.waits.all_touched()", "pass"),
-        seeds=10,
+        seeds=0,  # `test_scenarios` has a scene that catches it
     ),
 ]
 

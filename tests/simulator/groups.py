@@ -299,6 +299,7 @@ def simulate(seed):
     make_settings.from_serving = Settings.from_serving
     with contextlib.ExitStack() as stack:
         stack.callback(gc.enable)
+        WORKERS.clear()  # earlier runs have left tables with handlers, which groups refuse
         stack.callback(WORKERS.clear)
         stack.callback(logging.disable, logging.root.manager.disable)
         gc.disable()

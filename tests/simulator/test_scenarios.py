@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import replace
 from typing import Any
 
+import pytest
+
 from pyraft_fast.future import Future
 from tests.simulator import checks, patches
+from tests.simulator.bugs import named
+from tests.simulator.lines import Lines
 from tests.simulator.machine import Machine
 from tests.simulator.run import Simulation
 from tests.simulator.shape import Options
@@ -232,3 +237,27 @@ def test_a_node_that_stands_still_survives_the_end_of_its_consensus_process() ->
         scene.until(scene.simulation.operator.is_settled)
         assert node.service is service
         assert node.host.store.data["own"] == scene.leader().host.store.data["own"]
+
+
+@pytest.mark.parametrize("has_bug", [False, True])
+def test_a_blocked_client_gets_an_element_that_arrives_in_a_snapshot(has_bug: bool) -> None:
+    """Random runs rarely get here, so this scene also shows that the bug would be seen."""
+    bug = named("asleep-behind-snapshot").apply() if has_bug else nullcontext()
+    with bug, Scene(3, segment_bytes=4096, tail_entries=0, inflight=1) as scene:
+        leader, (node, _) = scene.leader(), scene.followers()
+        world, lines = scene.simulation.world, Lines(scene.simulation)
+        scene.until(lambda: node.host.store.level > 1)
+        worker, pusher = lines.dial(node), lines.dial(leader)
+        answer = worker.send("blpop", "jobs", "0")
+        scene.until(lambda: worker.is_parked)
+        scene.cut_off(node)
+        scene.until(pusher.send("set", "filler", "").done)  # takes the one message in flight
+        scene.until(pusher.send("rpush", "jobs", "job").done)
+        pushed = leader.raft.log.last
+        for _ in range(60):
+            scene.until(pusher.send("set", "filler", "x" * 200).done)
+        leader.serving.soon(leader.service.shard.saving.want, Future(("checkpoint",)), None)
+        scene.until(lambda: leader.raft.log.first > pushed + 1)
+        scene.mend()
+        assert world.run(world.now + 5, answer.done) != has_bug
+        assert has_bug or answer.result() == ["jobs", "job"]
