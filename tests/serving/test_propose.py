@@ -327,3 +327,14 @@ def test_reads_between_writes_that_waited_take_no_more_seats_than_there_are() ->
         True,
     ]
     assert (origin.idle_writes, origin.waiting) == (2, 3 * rides_left + 4)
+
+
+def test_a_write_that_waited_at_the_gate_keeps_part_of_its_time() -> None:
+    bench, client = Bench(), Told()
+    bench.proposer.write(client, ["set", "k", "v"], 0)
+    bench.proposer.backdate(bench.loop.now - 60)
+    bench.loop.turn()
+    bench.proposer.sweep(bench.loop.now + 0.5)
+    assert client.answers == []
+    bench.proposer.sweep(bench.loop.now + 0.7)
+    assert client.answers == ["Uncertain"]

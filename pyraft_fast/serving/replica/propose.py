@@ -207,6 +207,15 @@ class Proposer:
         for group, row, words in reads:
             origin.queue_read(group, row, words)
 
+    def backdate(self, since: float) -> float:
+        """Count the open batch's time limit from `since`, and return its new deadline.
+
+        Part of the limit always remains. A batch that left with none would be UNCERTAIN at once.
+        """
+        since = max(since, self._loop.time() - LEADERLESS_SHARE * ANSWER_SECONDS)
+        self.open.born = min(self.open.born, since)
+        return since + ANSWER_SECONDS
+
     def _counts_from(self, batch: OpenBatch, origin: Origin, group: ReadGroup) -> None:
         """Keep the deadline of a command that moves from `group` to `batch`.
 

@@ -20,7 +20,7 @@ from pyraft_fast.serving.divergence.holding import Holder
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.origin import Origin
-from pyraft_fast.serving.replica.propose import ANSWER_SECONDS, Proposer
+from pyraft_fast.serving.replica.propose import Proposer
 from pyraft_fast.serving.replica.reads import ReadQueue
 from pyraft_fast.serving.replica.rounds import Barrier, ReadGroup, Rounds
 from pyraft_fast.serving.replica.row import Row
@@ -72,10 +72,9 @@ class Reader:
 
     def backdate(self, since: float) -> None:
         """Count the time that newly queued commands waited at the gate toward their timeout."""
-        batch = self.proposer.open
-        batch.born = min(batch.born, since)
+        deadline = self.proposer.backdate(since)
         for rounds in (self.read_queue.linearizable, self.read_queue.lease):
-            rounds.open.deadline = min(rounds.open.deadline, since + ANSWER_SECONDS)
+            rounds.open.deadline = min(rounds.open.deadline, deadline)
 
     def begin_load(self, now: float) -> None:
         """The data are incomplete from now on."""
