@@ -64,6 +64,7 @@ cdef int slot_of_other(object key) except -1:
     return slot_of_bytes(data, len(data))
 
 
+@cython.binding(True)  # otherwise Python 3.13 reports a different signature
 def slot_of(key, /):
     """Return the slot of a key."""
     return slot_of_key(key)
