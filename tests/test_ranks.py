@@ -284,13 +284,19 @@ CHANGES: dict[str, tuple[int, Callable[[Any], Any]]] = {
 def starved(change: Callable[[Any], Any], value: Any, start: int, stop: int) -> bool:
     """Make a change while allocations fail, from the one numbered `start` on; True if it did."""
     testcapi = pytest.importorskip("_testcapi")
-    testcapi.set_nomemory(start, stop)
+    # The hook affects the whole process. Keep other threads and finalizers from running under it.
+    restore, interval = testcapi.remove_mem_hooks, sys.getswitchinterval()
+    sys.setswitchinterval(1.0)
+    gc.disable()
     try:
+        testcapi.set_nomemory(start, stop)
         change(value)
     except MemoryError:
         return False
     finally:
-        testcapi.remove_mem_hooks()
+        restore()
+        gc.enable()
+        sys.setswitchinterval(interval)
     return True
 
 
