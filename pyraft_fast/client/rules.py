@@ -68,7 +68,7 @@ REFUSED: Final = frozenset(
 
 
 class Kind(NamedTuple):
-    """What the client must know about a command to send it."""
+    """The properties of a command that decide how the client sends it."""
 
     is_write: bool = False
     is_read: bool = False  # if neither, the command is about the node itself
@@ -168,7 +168,7 @@ class Cluster:
         return other
 
     def group(self, name: str, slot: int | None) -> Cluster:
-        """Where a command goes. The result without a number only serves to fetch the map."""
+        """Route a command. The result without a number only serves to fetch the map."""
         if not self.map.is_needed:
             return self
         number, known = self.map.group_of(name, slot), self.map.members

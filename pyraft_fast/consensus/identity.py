@@ -135,7 +135,7 @@ def judge_hello(me: Identity, hello: Hello, removed: tuple[int, ...]) -> Refusal
 
 
 class PeerHost(Protocol):
-    """What links need from their node. No method may block or wait for the disk."""
+    """The node's interface for links. No method may block or wait for the disk."""
 
     @property
     def identity(self) -> Identity:

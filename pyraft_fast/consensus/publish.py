@@ -75,7 +75,7 @@ class Source(Protocol):
 
 @dataclass(frozen=True)
 class SnapshotPlace:
-    """What the serving process needs to load a snapshot."""
+    """The details that the serving process needs to load a snapshot."""
 
     path: str
     index: int

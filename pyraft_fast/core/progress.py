@@ -1,4 +1,4 @@
-"""What a leader knows about one peer, and how much more it may send to it.
+"""A leader's view of one peer, and how much more it may send to it.
 
     PROBE      the matching index is unknown, or the peer is silent: send one message and wait
     REPLICATE  the peer keeps up: pipeline messages, up to a limit on count and size

@@ -126,7 +126,7 @@ class SnapshotState:
 
 
 class Work:
-    """What the driver has to do for the latest inputs. The module docstring gives the order.
+    """The driver's tasks for the latest inputs. The module docstring gives the order.
 
     `state` is None if it needs no saving. Entries up to `commit` may be published. `role_change`
     and `membership` (the one in force) are None if unchanged. `wants_snapshot` lists the peers that

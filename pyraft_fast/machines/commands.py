@@ -32,7 +32,7 @@ LOOKS_MAX: Final = 16  # items watched per blocked caller; beyond that, any chan
 
 
 class Place(Protocol):
-    """What machines need from their node."""
+    """The node's interface for machines."""
 
     @property
     def store(self) -> Store:

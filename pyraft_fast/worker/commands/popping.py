@@ -248,10 +248,9 @@ def do_bzpopmax(node: Any, words: Words) -> Any:
 
 
 def _parse_mpop(words: Words, at: int) -> tuple[Words, str, int]:
-    """Parse `numkeys key ...
+    """Parse `numkeys key ... WHERE [COUNT count]` at `at` into (keys, where, count).
 
-    WHERE [COUNT count]` at `at` into (keys, where, count). As in Redis, a bad keyword is reported
-    before a bad count that follows it.
+    As in Redis, a bad keyword is reported before a bad count that follows it.
     """
     count_keys = integer(words[at], "numkeys should be greater than 0")
     if count_keys <= 0:
