@@ -34,7 +34,8 @@ class Progress:
 
     - `match`: the peer has our log on disk up to this index.
     - `next`: the next index to send.
-    - `heard_tick`: when we last heard from it.
+    - `heard_tick`: when it last showed a sign of life, such as progress on a large message.
+    - `answered_tick`: when it last sent a complete reply.
     - `read_round`: the newest read round that it confirmed.
     - `answered_ms`: when we sent the newest heartbeat that it answered, on our steady clock.
     - `clock_ms`: the cluster time it had seen at that point.
@@ -47,6 +48,7 @@ class Progress:
     __slots__ = (
         "_inflight",
         "answered_ms",
+        "answered_tick",
         "attends",
         "awaits",
         "clock_ms",
@@ -77,7 +79,7 @@ class Progress:
         self.is_paused = False  # in PROBE: waiting for a reply
         self.must_check = False  # in REPLICATE: a message may have been lost
         self.stalled_at = -1  # `match` at the last heartbeat it answered
-        self.heard_tick = tick
+        self.heard_tick = self.answered_tick = tick
         self.read_round = 0
         self.answered_ms = 0
         self.clock_ms = 0

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyraft_fast.core import transfer
 from pyraft_fast.core.membership import Member
 from pyraft_fast.core.state import State
 from pyraft_fast.core.work import Role
@@ -32,7 +31,9 @@ def due(raft: State, silent_ticks: int) -> Member | None:
     membership = log.membership
     if log.config_index > log.commit or membership.bootstrap:
         return None  # a change is in progress, or the cluster is still forming
-    answering = sum(transfer.is_alive(raft, peer) for peer in raft.voting_peers) + raft.is_voter
+    # Only replies count here. A peer may still accept our bytes although it cannot answer.
+    recent = raft.ticks - raft.config.election_ticks_max
+    answering = sum(peer.answered_tick > recent for peer in raft.voting_peers) + raft.is_voter
     found: Member | None = None
     since = raft.ticks - silent_ticks
     for member in membership.members:

@@ -244,7 +244,7 @@ def on_append_reply(raft: State, message: Message) -> None:
     peer = raft.progress.get(message.sender)
     if peer is None:
         return
-    peer.heard_tick = raft.ticks
+    peer.heard_tick = peer.answered_tick = raft.ticks
     if not message.flag:
         _on_rejection(raft, peer, message)
         return
@@ -349,7 +349,7 @@ def on_heartbeat_reply(raft: State, message: Message) -> None:
     peer = raft.progress.get(message.sender)
     if peer is None:
         return
-    peer.heard_tick = raft.ticks
+    peer.heard_tick = peer.answered_tick = raft.ticks
     peer.is_paused = False
     if peer.state == REPLICATE:
         # Suspect a lost message if nothing was acknowledged since the last heartbeat, or if the

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pyraft_fast.core.replacement import due
+from pyraft_fast.core.replication import on_partial_message
 from tests.core.cluster import Cluster, Node
 
 SILENT_TICKS = 100
@@ -58,6 +59,18 @@ def test_a_cut_shrinks_no_cluster_below_what_it_stands() -> None:
     cluster.isolate("4", "5")
     cluster.run(5 * SILENT_TICKS)
     assert removed(cluster, leader) == []
+
+
+def test_a_voter_that_only_accepts_bytes_does_not_count_as_answering() -> None:
+    cluster, leader = ready(5)
+    cluster.isolate("4", "5")
+    cluster.run(2 * SILENT_TICKS)
+    on_partial_message(leader.raft, "4", cluster.nodes["4"].raft.incarnation)
+    assert due(leader.raft, SILENT_TICKS) is None
+    cluster.nodes["5"].crash()
+    cluster.heal()
+    cluster.run(SILENT_TICKS)
+    assert removed(cluster, leader) == ["5"]
 
 
 def test_three_voters_are_left_whatever_happens() -> None:
