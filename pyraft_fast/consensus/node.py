@@ -382,7 +382,15 @@ class Node:
         if self._disk is not None and self._recovered is not None:
             self._disk.submit(Call(self._recovered.wal.close, lambda: None))
             if not self._disk.stop(DISK_STOP_SECONDS_MAX):
-                self.log(logging.WARNING, "the disk did not finish in time")
+                self._report_slow_disk()
+
+    def _report_slow_disk(self) -> None:
+        """Say that we did not wait for the disk, and warn only if that puts writes at risk."""
+        text = "stopping without waiting for the disk"
+        if self._settings.fsync == ALWAYS:
+            self.log(logging.INFO, f"{text}; every acknowledged write is synced")
+        else:
+            self.log(logging.WARNING, f"{text}; a power failure now could lose recent writes")
 
     # PeerHost
 

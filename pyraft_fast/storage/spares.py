@@ -139,7 +139,7 @@ class Spares:
             self._disk.unlink(spare.path)
 
     def close(self) -> None:
-        """Remove the prepared file. A file in progress is removed when it is finished."""
+        """Remove the prepared file. A file in progress is abandoned after its current step."""
         with self._lock:
             self._closed = True
             ready, self._ready = self._ready, None
@@ -173,7 +173,7 @@ class Spares:
     def _fill(self, spare: Spare, fd: int, step_bytes: int) -> None:
         """Write and sync zeros in steps, which get larger once the writer is waiting."""
         begin = 0
-        while begin < spare.size_bytes:
+        while begin < spare.size_bytes and not self._closed:  # if closed, `_finish` discards it
             step = max(step_bytes, STEP_BYTES) if self._awaited else step_bytes
             end = min(begin + step, spare.size_bytes)
             write_zeros(self._disk, fd, begin, end)

@@ -6,6 +6,7 @@ sends pending batches again at RESEND, and writes snapshots of that list.
 
 from __future__ import annotations
 
+import logging
 import os
 import select
 import socket
@@ -50,6 +51,7 @@ class FakeServing:
         self.failed_reads: set[int] = set()
         self.snapshots_loaded: list[int] = []
         self.logs: list[str] = []
+        self.warnings: list[str] = []
         self.roles: list[pipe.RoleFact] = []
         self._new_process()
 
@@ -178,6 +180,8 @@ class FakeServing:
             self.done[message.request_id] = message
         elif isinstance(message, pipe.Log):
             self.logs.append(message.text)
+            if message.level >= logging.WARNING:
+                self.warnings.append(message.text)
         elif isinstance(message, pipe.SnapshotWanted):
             self.snapshot()
         elif isinstance(message, pipe.Fatal):

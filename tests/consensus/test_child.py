@@ -15,6 +15,8 @@ from pyraft_fast.link import pipe
 from pyraft_fast.storage import names
 from tests.consensus.fake_serving import FakeServing, leader_of, until
 from tests.consensus.nodes import NAMES, Make, address, ask, make_cluster, put, voters
+from tests.process.cluster import Node
+from tests.process.shim import Knob, Shim
 
 pytestmark = pytest.mark.process
 
@@ -121,6 +123,24 @@ def test_shutdown_ends_in_order_with_status_0(one: FakeServing) -> None:
     until(lambda: one.is_gone, one)
     assert one.child is not None
     assert one.child.wait(10) == 0
+
+
+@pytest.mark.parametrize(("fsync", "warns"), [("always", False), ("never", True)])
+def test_a_hanging_disk_at_shutdown_causes_a_warning_only_if_writes_are_at_risk(
+    make: Make, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fsync: str, warns: bool
+) -> None:
+    node, shimmed = make("n1", fsync=fsync), Node("n1", tmp_path / "n1")
+    shim = Shim(shimmed, tmp_path / "shim")
+    for name, value in shimmed.env.items():
+        monkeypatch.setenv(name, value)
+    node.start()
+    until(lambda: leader_of([node]), node)
+    put(node, "x", [node])
+    shim.set(Knob.SYNC_MS, 600_000)
+    node.send(pipe.Shutdown())
+    until(lambda: node.is_gone, node)
+    assert node.child is not None and node.child.wait(10) == 0
+    assert ["could lose recent writes" in text for text in node.warnings] == [True] * warns
 
 
 def test_it_ends_when_its_pipe_ends_and_not_by_signals(one: FakeServing) -> None:

@@ -31,8 +31,8 @@ class FakeWal:
 
     def __init__(self) -> None:
         self.calls: list[tuple[object, ...]] = []
-        self.read_queue = threading.Event()
-        self.read_queue.set()
+        self.gate = threading.Event()
+        self.gate.set()
         self.broken = False
 
     def stage(self, state: State, records: Sequence[bytes], synced: bool) -> Piece | None:
@@ -44,7 +44,7 @@ class FakeWal:
         self.calls.append(("append", state.term, *records))
 
     def sync(self) -> None:
-        self.read_queue.wait(20)
+        self.gate.wait(20)
         self.calls.append(("sync",))
 
     def seal(self) -> None:
@@ -65,7 +65,7 @@ def run(
         try:
             await asyncio.wait_for(test(wal, disk, heard), 20)
         finally:
-            wal.read_queue.set()
+            wal.gate.set()
             if not disk._is_stopped:
                 assert disk.stop(20)
 
@@ -84,13 +84,13 @@ async def until(condition: Callable[[], object]) -> None:
 
 def test_what_waits_behind_a_sync_becomes_one_group() -> None:
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
-        wal.read_queue.clear()
+        wal.gate.clear()
         disk.submit(write(1, b"1", done=lambda: heard.append(1)))
         await until(lambda: wal.calls)
         for index in (2, 3, 4):
             disk.submit(write(index, b"%d" % index, done=lambda i=index: heard.append(i)))
         assert heard == []
-        wal.read_queue.set()
+        wal.gate.set()
         await until(lambda: disk.is_idle)
         assert heard == [1, 2, 3, 4]
 
@@ -105,7 +105,7 @@ def test_what_waits_behind_a_sync_becomes_one_group() -> None:
 
 def test_a_replaced_tail_is_written_apart_and_calls_stand_between() -> None:
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
-        wal.read_queue.clear()
+        wal.gate.clear()
         disk.submit(write(1, b"1", done=lambda: heard.append("a")))
         await until(lambda: wal.calls)
         disk.submit(write(2, b"2", b"3", done=lambda: heard.append("b")))
@@ -113,7 +113,7 @@ def test_a_replaced_tail_is_written_apart_and_calls_stand_between() -> None:
         disk.submit(Call(lambda: wal.calls.append(("call",)), lambda: heard.append("d")))
         disk.submit(After(lambda: heard.append("e")))
         disk.submit(write(4, b"4", term=2, done=lambda: heard.append("f")))
-        wal.read_queue.set()
+        wal.gate.set()
         await until(lambda: disk.is_idle)
         assert heard == ["a", "b", "c", "d", "e", "f"]
 
@@ -174,12 +174,12 @@ def test_once_a_second_is_synced_under_load_and_at_rest(monkeypatch: pytest.Monk
 
 def test_stop_carries_out_what_was_handed_over() -> None:
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
-        wal.read_queue.clear()
+        wal.gate.clear()
         for index in (1, 2, 3):
             disk.submit(write(index, b"%d" % index, done=lambda: heard.append("done")))
         disk.submit(Call(lambda: wal.calls.append(("close",)), lambda: heard.append("done")))
         await until(lambda: wal.calls)
-        threading.Timer(0.02, wal.read_queue.set).start()
+        threading.Timer(0.02, wal.gate.set).start()
         assert disk.stop(20)
         assert heard == []
 
@@ -197,11 +197,11 @@ def test_stop_carries_out_what_was_handed_over() -> None:
 
 def test_a_disk_that_hangs_does_not_hold_up_the_end() -> None:
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
-        wal.read_queue.clear()
+        wal.gate.clear()
         disk.submit(write(1, b"1", done=lambda: heard.append("done")))
         await until(lambda: wal.calls)
         assert not disk.stop(0.05)
-        wal.read_queue.set()
+        wal.gate.set()
 
     run(test)
 

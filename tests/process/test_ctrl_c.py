@@ -65,8 +65,7 @@ def test_ctrl_c_in_join(tmp_path: Path, how: str, said: str) -> None:
             process.kill()
     assert out == said + "\n", err
     assert process.returncode == 0, err
-    lines = [line for line in err.splitlines() if "the disk did not finish in time" not in line]
-    assert lines == []
+    assert err == ""
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")

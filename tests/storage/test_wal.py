@@ -354,12 +354,12 @@ class Gated(FakeDisk):
         super().__init__()
         self.owner = threading.get_ident()
         self.reached = threading.Event()
-        self.read_queue = threading.Event()
+        self.gate = threading.Event()
 
     def fdatasync(self, fd: int) -> None:
         if threading.get_ident() != self.owner:
             self.reached.set()
-            assert self.read_queue.wait(30)
+            assert self.gate.wait(30)
         super().fdatasync(fd)
 
 
@@ -378,13 +378,13 @@ def taken_while_one_is_made(disk: Gated, size_bytes: int = SEGMENT_BYTES) -> Spa
         wait = spares._made_one.wait
 
         def open_gate_and_wait() -> None:
-            disk.read_queue.set()
+            disk.gate.set()
             wait()
 
         spares._made_one.wait = open_gate_and_wait  # type: ignore[method-assign,assignment]
         return spares.take(size_bytes)
     finally:
-        disk.read_queue.set()
+        disk.gate.set()
         maker.join()
 
 
@@ -393,6 +393,19 @@ def test_a_writer_waits_for_the_segment_that_is_being_made():
     taken = taken_while_one_is_made(disk)
     assert [call for call in disk.calls if call.startswith("create")] == [f"create {taken.path}"]
     assert taken.size_bytes == SEGMENT_BYTES
+
+
+def test_closing_abandons_the_segment_that_is_being_made():
+    disk = Gated()
+    spares = Spares(disk, FOLDER, NID, 8 * CACHED_STEP_BYTES)
+    maker = threading.Thread(target=spares.prepare)
+    maker.start()
+    assert disk.reached.wait(30)
+    spares.close()
+    disk.gate.set()
+    maker.join()
+    assert len([call for call in disk.calls if call.startswith("fdatasync")]) == 1
+    assert disk.listdir(FOLDER) == []
 
 
 def test_a_writer_that_waited_in_vain_makes_a_segment_itself():
