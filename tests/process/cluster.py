@@ -1,7 +1,7 @@
-"""Real nodes for black-box tests: each a `pyraft-fast` of its own, on free loopback ports.
+"""Real nodes for black-box tests. Each is a `pyraft-fast` process on free loopback ports.
 
-Nothing here knows the inside of a node: it starts programs, talks RESP to them and reads INFO.
-Every process that was started is ended by its pid when the test is over.
+This module knows nothing of a node's internals: it starts programs, talks RESP to them and reads
+INFO. When the test is over, it stops every process that it started, by pid.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from redis.retry import Retry
 ROOT = Path(__file__).resolve().parents[2]
 POLL_SECONDS = 0.02
 MOMENT_SECONDS = 0.3
-WAIT_SECONDS = 60.0  # for what takes a moment: a machine may have much else to do
+WAIT_SECONDS = 60.0  # generous, because the machine may be busy
 LOOPBACK = "127.0.0.1"
-# For tests that ask for no election: a machine that stands still for a moment may cost one.
+# For tests that expect no election. With the default timeout, a brief stall could cause one.
 PATIENT = ("--election-ms", "1000-2000")
-GIVEN: set[int] = set()  # ports of this process' nodes, past and to come
+GIVEN: set[int] = set()  # ports that this process has already handed out
 T = TypeVar("T")
 
 
@@ -39,9 +39,10 @@ def eventually(
     what: str | Callable[[], str] = "",
     poll_seconds: float = POLL_SECONDS,
 ) -> T:
-    """Await a true result of `condition`; errors of a node that is not there yet count as no.
+    """Poll until `condition` returns a true value, and return that value.
 
-    `what` says what was awaited; as a function it is asked when the time is over.
+    Redis and socket errors count as false, since a node may not be up yet. `what` describes the
+    condition in the failure message. If it is a function, it is called when the wait times out.
     """
     deadline = time.monotonic() + seconds
     last: object = None
@@ -60,20 +61,20 @@ def eventually(
 
 
 def here(seconds: float) -> float:
-    """What a node's promise of so many seconds comes to on this machine, as busy as it is now."""
+    """Scale a time limit that a node promises by the current load on this machine."""
     return seconds * (1 + os.getloadavg()[0] / (os.cpu_count() or 1))
 
 
 def moment(dice: random.Random) -> None:
-    """Let a drawn time pass, so that what follows falls anywhere among what nodes do."""
+    """Wait a random time, so that the next step hits the nodes at an arbitrary point."""
     until = time.monotonic() + dice.uniform(0, MOMENT_SECONDS)
     eventually(lambda: time.monotonic() >= until, poll_seconds=0.0005)
 
 
 def ports() -> range:
-    """Where this process may look for P, with P + 1; tests that run side by side share none.
+    """The range from which this process picks ports P and P + 1. Parallel test workers share none.
 
-    Below the range that the kernel hands out by itself.
+    It lies below the kernel's range of ephemeral ports.
     """
     workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
     worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % workers
@@ -83,9 +84,9 @@ def ports() -> range:
 
 
 def free_port() -> int:
-    """A port P with P and P + 1 free now.
+    """Return a port P such that P and P + 1 are both free.
 
-    Never one that was given to somebody here before, who may be about to use it.
+    A port is never handed out twice, because its first owner may be about to use it.
     """
     for _ in range(1000):
         port = random.choice(ports())
@@ -114,7 +115,7 @@ def children_of(pid: int) -> list[int]:
 
 
 def alive(pid: int) -> bool:
-    """Whether a process runs (a zombie does not)."""
+    """Whether a process is running. A zombie is not."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
     except OSError:
@@ -122,14 +123,14 @@ def alive(pid: int) -> bool:
 
 
 def connect(port: int, **options: object) -> redis.Redis:
-    """A client that never retries by itself. A node answers within 4 s, if it has a processor."""
+    """A client that never retries. A node replies within 2.5 s unless it is starved of CPU."""
     given: dict[str, object] = {"host": LOOPBACK, "socket_timeout": 20, "protocol": 2}
     given.update({"decode_responses": True, **options})
     return redis.Redis(port=port, retry=Retry(NoBackoff(), 0), **given)
 
 
 class Node:
-    """One node: its program, its folder, its output."""
+    """One node, with its program, its folder and its output."""
 
     def __init__(
         self,
@@ -139,16 +140,16 @@ class Node:
         program: Sequence[str] = ("-m", "pyraft_fast"),
     ) -> None:
         self.nid = nid
-        self.host = LOOPBACK  # where others are told to find it
+        self.host = LOOPBACK  # the address that it advertises
         self.bind = LOOPBACK  # where it listens, for clients too
-        self.launcher: list[str] = []  # what the program is started with
+        self.launcher: list[str] = []  # a prefix for the command line
         self.port = port or free_port()
         self.folder = folder
         self.program = list(program)
         self.process: subprocess.Popen[bytes] | None = None
         self.output = folder.with_name(folder.name + ".out")
         self.flags: list[str] = []
-        self.env: dict[str, str] = {}  # beside the usual, at every start
+        self.env: dict[str, str] = {}  # extra environment variables for every start
         folder.mkdir(parents=True, exist_ok=True)
 
     @property
@@ -184,7 +185,7 @@ class Node:
 
     def info(self, section: str = "raft") -> dict[str, str]:
         with self.client() as client:
-            client.set_response_callback("INFO", str)  # as it is: redis-py would guess types
+            client.set_response_callback("INFO", str)  # raw, or redis-py would guess types
             lines = client.execute_command("INFO", section).splitlines()
         return dict(line.split(":", 1) for line in lines if ":" in line)
 
@@ -207,7 +208,7 @@ class Node:
         os.kill(self.pid, number)
 
     def kill(self) -> None:
-        """kill -9, and the node's consensus process is awaited too."""
+        """Send SIGKILL, and wait until the consensus process has exited too."""
         assert self.process is not None
         child = self.consensus_pid()
         self.process.kill()
@@ -216,7 +217,7 @@ class Node:
             eventually(lambda: not alive(child), what=f"consensus process {child} gone")
 
     def stop(self, number: int = signal.SIGTERM, seconds: float = WAIT_SECONDS) -> int:
-        """End the node in order; returns its exit status."""
+        """Stop the node cleanly, and return its exit status."""
         assert self.process is not None
         if self.process.poll() is None:
             self.process.send_signal(number)
@@ -256,7 +257,7 @@ class Cluster:
         return [n for n in self.nodes if n.process is not None and n.process.poll() is None]
 
     def leader(self, seconds: float = WAIT_SECONDS) -> Node:
-        """The one node that all running nodes hold for the leader."""
+        """Wait until all running nodes agree on a leader, and return it."""
 
         def agreed() -> Node | None:
             views = {node.info()["raft_leader_id"] for node in self.running()}
@@ -273,7 +274,7 @@ class Cluster:
         return next(node for node in self.running() if node is not leader)
 
     def wait_ready(self, seconds: float = WAIT_SECONDS) -> None:
-        """Until every running node is a voter that serves linearizable reads."""
+        """Wait until every running node is a voter and serves linearizable reads."""
         count = str(len(self.nodes))
 
         def ready(node: Node) -> bool:
@@ -290,7 +291,7 @@ class Cluster:
             )
 
     def tails(self) -> str:
-        """The last lines of every node's output, for messages of failed tests."""
+        """The last lines of every node's output, for failure messages."""
         parts = []
         for node in self.nodes:
             parts.append(f"--- node {node.nid}\n" + "\n".join(node.text().splitlines()[-15:]))
@@ -305,7 +306,7 @@ class Cluster:
 def cluster(
     folder: Path, count: int, *flags: str, program: Sequence[str] = ("-m", "pyraft_fast")
 ) -> Iterator[Cluster]:
-    """A started cluster that is gone at the end."""
+    """Start a cluster, and clean it up when the block exits."""
     made = Cluster(folder, count, program)
     try:
         yield made.start(*flags)

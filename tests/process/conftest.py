@@ -30,7 +30,7 @@ def node(tmp_path: Path) -> Iterator[Node]:
 
 @pytest.fixture
 def nodes(tmp_path: Path) -> Iterator[Callable[..., Node]]:
-    """Make any number of nodes: `nodes("2")`; all are ended with the test."""
+    """A factory for nodes, as in `nodes("2")`. All of them are stopped when the test ends."""
     made: list[Node] = []
 
     def make(nid: str, **options: Any) -> Node:
@@ -44,7 +44,7 @@ def nodes(tmp_path: Path) -> Iterator[Callable[..., Node]]:
 
 @pytest.fixture
 def three(tmp_path: Path) -> Iterator[Cluster]:
-    """Three nodes that serve."""
+    """A running cluster of three nodes."""
     made = Cluster(tmp_path, 3)
     try:
         yield made.start()
@@ -54,9 +54,9 @@ def three(tmp_path: Path) -> Iterator[Cluster]:
 
 @pytest.fixture
 def judged(request: pytest.FixtureRequest) -> Judged:
-    """Count a round with one fault in for the table at the end, and ask that all was well.
+    """A function that records a one-fault round for the final table, and asserts that it passed.
 
-    Every fault heals, most by themselves, so writes must go on long before clients give up.
+    Every fault heals, most by themselves, so writes must resume long before clients give up.
     """
 
     def judge(fault: str, verdict: Verdict, cluster: Cluster) -> None:

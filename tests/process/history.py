@@ -1,13 +1,12 @@
-"""Clients that write down what they did, when, and what they were told: input for the judge.
+"""Clients that record each command, its timing and its reply, for the linearizability checker.
 
-Each client is a thread with one connection at a time. It sends commands alone or a few in one
-pipeline, over a few keys that all clients share. As many clients as there are nodes keep to one
-each, so that every node has one; the others wander. What may be concluded from each answer is in
-`told`; the judge is in `linearizability`.
+Each client is a thread with one connection at a time. It sends single commands or short pipelines,
+on a few keys that all clients share. Every node has one client that sticks to it; the other clients
+move between nodes. `told` classifies errors, and the checker is in `linearizability`.
 
-Keys: `r...` registers (set, get; every value is written once), `c...` counters (incr, get),
-`t...` texts (append, get; every piece is written once), `l...` locks (setnx, del, get), most of
-whose writes change nothing.
+Keys: `r...` are registers (set, get; every value is written once), `c...` are counters (incr, get),
+`t...` are texts (append, get; every piece is written once), and `l...` are locks (setnx, del, get).
+Most writes to locks change nothing.
 """
 
 from __future__ import annotations
@@ -35,11 +34,11 @@ CERTAINLY_NOT: Final = (  # CLUSTERDOWN, TRYAGAIN, LOADING
 PIPELINE_MAX: Final = 6
 PAUSE_SECONDS: Final = 0.02  # after a refusal, as a sensible client would
 CONNECT_SECONDS: Final = 0.5
-LEVELS: Final = ("default", "linearizable", "lease")  # of reads; all of them may not be old
+LEVELS: Final = ("default", "linearizable", "lease")  # read levels that are never stale
 
 
 def told(error: Exception) -> Outcome:
-    """What an error says of the command. Raises it again when no fault may cause it."""
+    """The outcome that an error implies. Re-raises errors that no fault should cause."""
     if isinstance(error, CERTAINLY_NOT):
         return Outcome.FAILED
     if not isinstance(error, redis.ResponseError):
@@ -50,7 +49,7 @@ def told(error: Exception) -> Outcome:
 
 
 def keys_of(name: str, count: int) -> list[str]:
-    """`count` keys of each sort for one round of that name."""
+    """Return `count` keys of each kind for the round called `name`."""
     return [f"{sort}{number}:{name}" for sort in "rctl" for number in range(count)]
 
 
@@ -69,16 +68,16 @@ class Client(threading.Thread):
     ) -> None:
         super().__init__(name=name, daemon=True)
         self.nodes = nodes
-        self.home = home  # the node it keeps to as long as that one answers
-        self.think_seconds = think_seconds  # before it sends again what succeeded
+        self.home = home  # the node that it sticks to, as long as that node answers
+        self.think_seconds = think_seconds  # pause after a successful request
         self.keys = keys
         self.dice = random.Random(str(seed))
         self.answer_seconds = answer_seconds
         self.operations: list[Operation] = []
         self.refused = 0
         self.acknowledged = 0
-        self.slowest_seconds = 0.0  # the longest wait for an answer, one that was given up too
-        self.broken: Exception | None = None  # what ended this thread, if anything did
+        self.slowest_seconds = 0.0  # the longest wait for a reply, including timeouts
+        self.broken: Exception | None = None  # the exception that ended this thread
         self._ended = threading.Event()
         self._number = 0
         self._groups = 0
@@ -98,7 +97,7 @@ class Client(threading.Thread):
         self._ended.set()
 
     def _turn(self) -> bool:
-        """One round trip; False when nothing came of it."""
+        """Make one round trip. Returns False if nothing succeeded."""
         if self._connection is None and not self._dial():
             return False
         count = self.dice.randint(2, PIPELINE_MAX) if self.dice.random() < 0.3 else 1
@@ -132,7 +131,7 @@ class Client(threading.Thread):
                 connection.read_response()
         except (redis.RedisError, OSError):
             connection.disconnect()
-            return False  # nothing was asked of the data
+            return False  # no data command was sent
         self._connection = connection
         return True
 
@@ -198,9 +197,9 @@ class Client(threading.Thread):
 
 
 class Load:
-    """Some clients at once; use with `with`, which ends them.
+    """Several concurrent clients. Use it as a context manager, which stops them on exit.
 
-    Each draws among `answer_seconds` how long it waits for an answer.
+    Each client picks its reply timeout at random from `answer_seconds`.
     """
 
     def __init__(
@@ -241,7 +240,7 @@ class Load:
 
     @property
     def acknowledged(self) -> int:
-        """Writes that were answered with success so far."""
+        """The number of writes acknowledged so far."""
         return sum(client.acknowledged for client in self.clients)
 
     @property
@@ -250,7 +249,7 @@ class Load:
         return max(client.slowest_seconds for client in self.clients)
 
     def check(self) -> bool:
-        """True; raises what ended a client before its time."""
+        """Return True, or raise if an exception ended a client early."""
         for client in self.clients:
             if client.broken is not None:
                 raise AssertionError(f"client {client.name} was told nonsense") from client.broken
@@ -263,7 +262,7 @@ class Load:
 
 
 def final_reads(nodes: Iterable[Node], keys: Sequence[str]) -> list[Operation]:
-    """Every key as every node shows it now, as operations of the history."""
+    """Read every key from every node, and return the reads as operations for the history."""
     found = []
     for node in nodes:
         with node.client() as client:
@@ -280,7 +279,7 @@ def final_reads(nodes: Iterable[Node], keys: Sequence[str]) -> list[Operation]:
 
 
 def longest_silence(operations: Iterable[Operation], begin: float, end: float) -> float:
-    """The longest time in seconds, between two moments, without an acknowledged write."""
+    """The longest gap between acknowledged writes from `begin` to `end`, in seconds."""
     marks = sorted(
         op.returned
         for op in operations

@@ -1,8 +1,8 @@
-"""Look for lost, doubled or stale data for a while: `python -m tests.process.hunt --seconds 600`.
+"""Hunt for lost, duplicated or stale data: `python -m tests.process.hunt --seconds 600`.
 
-Rounds of one to three random faults under load, on a fresh cluster every few rounds. Stops at the
-first anomaly, keeps the folder with all logs and snapshots, and says where it is. At the end a
-table says what each kind of fault cost: longest time without an acknowledged write.
+Runs rounds of one to three random faults under load, with a fresh cluster every few rounds. At the
+first anomaly it stops, keeps the folder with all logs and snapshots, and prints its path. A final
+table shows the longest time without an acknowledged write for each kind of fault.
 """
 
 from __future__ import annotations
@@ -28,22 +28,22 @@ from tests.process.scene import Verdict, one_round
 
 ROUNDS_PER_CLUSTER: Final = 12
 SIZES: Final = (3, 3, 3, 5)
-LONG_STALLS: Final = 0.3  # of the rounds: up to the longest; the others up to two seconds
+LONG_STALLS: Final = 0.3  # share of rounds with long stalls; the others stall up to 2 s
 SHORT_STALL_SECONDS: Final = 2.0
 
 
 @dataclass
 class Row:
-    """What the rounds with one kind of fault saw; a round with several counts for each."""
+    """Statistics for one kind of fault. A round with several faults counts for each of them."""
 
     rounds: int = 0
     operations: int = 0
-    alone: int = 0  # rounds with this fault only, which the silence is of
+    alone: int = 0  # rounds with only this fault; the times below come from these
     silence_seconds: float = 0.0
     slowest_seconds: float = 0.0
 
     def count(self, verdict: Verdict, alone: bool) -> None:
-        """One more round."""
+        """Add a round to the statistics."""
         self.rounds += 1
         self.operations += verdict.operations
         if alone:
@@ -68,7 +68,7 @@ def table(rows: dict[str, Row]) -> str:
 
 
 class Hunt:
-    """Clusters, rounds and what they showed."""
+    """Runs rounds on a series of clusters, and collects their results."""
 
     def __init__(self, given: argparse.Namespace) -> None:
         self.dice = random.Random(given.seed)
@@ -80,7 +80,7 @@ class Hunt:
         self.rounds = self.operations = self.unknown = 0
 
     def run(self) -> int:
-        """0 when all was well until the time was over, 1 for an anomaly, 2 for a failed round."""
+        """Run until time is up. Returns 0 on success, 1 for an anomaly, 2 for a failed round."""
         status = 0
         while time.monotonic() < self.deadline and not status:
             network = Namespaces() if self.given.namespaces else Network()

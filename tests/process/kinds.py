@@ -1,4 +1,4 @@
-"""Every kind of fault there is, for those who draw among them."""
+"""All kinds of fault, for code that picks among them."""
 
 from __future__ import annotations
 

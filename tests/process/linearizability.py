@@ -1,16 +1,16 @@
-"""Is a recorded history linearizable? Wing and Gong's search with Lowe's memory, one key at a time.
+"""A linearizability checker: Wing and Gong's search with Lowe's memoization, one key at a time.
 
-Wing and Gong, "Testing and Verifying Concurrent Objects" (1993); Lowe, "Testing for
-Linearizability" (2017): try every order that the times allow, and never visit the same (set of
-operations done, state) twice. A history is linearizable when each of its keys is, so keys are
-judged alone, which keeps the search small.
+See Wing and Gong, "Testing and Verifying Concurrent Objects" (1993), and Lowe, "Testing for
+Linearizability" (2017). The search tries every order that the timestamps allow, and never visits
+the same (set of completed operations, state) twice. A history is linearizable if the history of
+each key is, so keys are checked separately, which keeps the search small.
 
-An operation that was answered took effect between its invocation and its answer. One whose outcome
+An operation that was answered took effect between its invocation and its reply. One whose outcome
 is unknown may take effect at any time after its invocation, or never. One that certainly failed is
-left out: if its effect shows, nothing explains it. Commands that were sent together on one
-connection (a pipeline) must take effect in the order they were sent.
+left out, so the check fails if its effect is visible. Commands that were pipelined on one
+connection must take effect in the order they were sent.
 
-Nothing here knows of nodes or sockets; the states are plain strings.
+This module knows nothing of nodes or sockets; the states are plain strings.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 FOREVER: Final = float("inf")
-HELD: Final = "held"  # the value of a lock; with one for all, unknown tries are alike
+HELD: Final = "held"  # every lock has this value, so unknown attempts are interchangeable
 
 
 class Outcome(enum.Enum):
@@ -35,9 +35,9 @@ class Outcome(enum.Enum):
 
 @dataclass(frozen=True)
 class Operation:
-    """One command: when it was sent, when its answer came, and what that was.
+    """One command, with the time it was sent, the time its reply came, and the reply.
 
-    `group` names the pipeline it was sent with, 0 for none; `place` is its place in there.
+    `group` identifies its pipeline, or is 0 if it was sent alone. `place` is its position there.
     """
 
     key: str
@@ -60,7 +60,7 @@ class Operation:
 
 
 def step(state: str | None, operation: Operation) -> tuple[bool, str | None]:
-    """Could the operation have its result in this state, and which state follows?"""
+    """Return whether the operation's result is possible in this state, and the next state."""
     kind, argument = operation.kind, operation.argument
     known = operation.outcome is Outcome.OK
     if kind == "get":
@@ -82,7 +82,7 @@ def step(state: str | None, operation: Operation) -> tuple[bool, str | None]:
 
 
 def counted(history: Iterable[Operation]) -> list[Operation]:
-    """What can have had an effect or shown one: reads without an answer say nothing."""
+    """The operations that matter: all but failed commands and unanswered reads."""
     return [
         operation
         for operation in history
@@ -92,11 +92,11 @@ def counted(history: Iterable[Operation]) -> list[Operation]:
 
 
 def settle(operations: Sequence[Operation]) -> list[Operation]:
-    """Narrow down what is unknown by what was read; of one key, whose written values are unique.
+    """Use the reads of one key to narrow down unknown outcomes. Written values must be unique.
 
-    A value that somebody read was written before that read's answer. A `set` whose value nobody
-    read may as well not have happened; so may an `append` that the last read of all does not show,
-    where nothing but appends touches the key. This only makes the search shorter.
+    A value that was read must have been written before that read returned. A `set` whose value was
+    never read can be dropped. So can an `append` that the last read does not show, provided that
+    only appends write the key. This only shortens the search.
     """
     reads = sorted((op for op in operations if op.kind == "get"), key=lambda op: op.returned)
     kinds = {op.kind for op in operations}
@@ -115,7 +115,7 @@ def settle(operations: Sequence[Operation]) -> list[Operation]:
             op.returned > last and op.outcome is Outcome.OK and op.kind != "get"
             for op in operations
         ):
-            kept.append(operation)  # an answered append, which counts, may have seen it
+            kept.append(operation)  # the length that a later append returned may include it
     return kept
 
 
@@ -126,18 +126,18 @@ def _shows(read: Operation, write: Operation) -> bool:
 
 
 class _Entry:
-    """An end of an operation in the doubly linked list of what is still to be placed."""
+    """An invocation or a reply, in the doubly linked list of operations still to be ordered."""
 
     __slots__ = ("match", "next", "number", "previous")
 
     def __init__(self, number: int) -> None:
         self.number = number
-        self.match: _Entry | None = None  # of an invocation: the answer, if any
+        self.match: _Entry | None = None  # for an invocation: its reply, if any
         self.next: _Entry | None = None
         self.previous: _Entry | None = None
 
     def lift(self) -> None:
-        """Take invocation and answer out of the list."""
+        """Remove the invocation and its reply from the list."""
         for entry in (self, self.match):
             if entry is not None:
                 if entry.previous is not None:
@@ -161,9 +161,9 @@ def _entries(operations: Sequence[Operation]) -> _Entry:
         call = _Entry(number)
         ends.append((operation.invoked, 0, number, call))
         if operation.returned != FOREVER:
-            call.match = _Entry(~number)  # negative: an answer
+            call.match = _Entry(~number)  # replies are negative
             ends.append((operation.returned, 1, number, call.match))
-    ends.sort(key=lambda end: end[:3])  # at one moment, invocations first: that forbids less
+    ends.sort(key=lambda end: end[:3])  # on a tie, invocations go first, which is more lenient
     head = before = _Entry(-1)
     for *_, entry in ends:
         before.next, entry.previous = entry, before
@@ -172,7 +172,7 @@ def _entries(operations: Sequence[Operation]) -> _Entry:
 
 
 def _successors(operations: Sequence[Operation]) -> list[int]:
-    """For each operation the later ones of its pipeline, as a set of bits."""
+    """For each operation, a bit mask of the later operations in its pipeline."""
     groups: dict[tuple[str, int], list[int]] = defaultdict(list)
     for number, operation in enumerate(operations):
         if operation.group:
@@ -187,9 +187,9 @@ def _successors(operations: Sequence[Operation]) -> list[int]:
 
 
 def _twins(operations: Sequence[Operation], successors: Sequence[int]) -> list[int]:
-    """For each unknown operation the one just like it that was invoked before, or -1.
+    """For each unknown operation, the previous identical one, or -1.
 
-    Either could stand for the other, so only the earlier one is tried first.
+    The two are interchangeable, so the search always places the earlier one first.
     """
     twins = [-1] * len(operations)
     newest: dict[tuple[str, str | None], int] = {}
@@ -203,7 +203,7 @@ def _twins(operations: Sequence[Operation], successors: Sequence[int]) -> list[i
 
 
 def is_linearizable(operations: Sequence[Operation], start: str | None = None) -> bool:
-    """Does one order explain the operations of one key, which begins as `start`?"""
+    """Whether some order explains the operations on one key, whose initial value is `start`."""
     successors = _successors(operations)
     twins = _twins(operations, successors)
     left = sum(1 for op in operations if op.outcome is Outcome.OK)
@@ -229,7 +229,7 @@ def is_linearizable(operations: Sequence[Operation], start: str | None = None) -
                     continue
             entry = entry.next
             continue
-        if not stack:  # an answer whose operation found no place, and nothing left to take back
+        if not stack:  # an answered operation fits nowhere, and we cannot backtrack
             return False
         entry, state = stack.pop()
         done ^= 1 << entry.number
@@ -240,7 +240,7 @@ def is_linearizable(operations: Sequence[Operation], start: str | None = None) -
 
 
 def judge(history: Iterable[Operation]) -> list[str]:
-    """What is wrong: for each key without an order, the shortest beginning of it that has none."""
+    """Return a report for each key that is not linearizable, on its shortest failing prefix."""
     keys: dict[str, list[Operation]] = defaultdict(list)
     for operation in counted(history):
         keys[operation.key].append(operation)
@@ -255,7 +255,7 @@ def explain(key: str, operations: Sequence[Operation]) -> str:
     """The operations around the first answer that no order explains."""
     answered = sorted((op for op in operations if op.outcome is Outcome.OK), key=_answer)
     low, high = 0, len(answered)
-    while high - low > 1:  # the first `high` answers have no order, the first `low` have one
+    while high - low > 1:  # the first `low` replies are linearizable, the first `high` are not
         middle = (low + high) // 2
         if is_linearizable(settle(_until(operations, answered[middle - 1].returned))):
             low = middle
@@ -274,7 +274,7 @@ def _answer(operation: Operation) -> float:
 
 
 def _until(operations: Sequence[Operation], end: float) -> list[Operation]:
-    """The history as it was at `end`: what was not answered by then is unknown."""
+    """The history as of `end`. Operations that were unanswered at that time become unknown."""
     return [
         op if op.returned <= end else replace(op, returned=FOREVER, outcome=Outcome.UNKNOWN)
         for op in operations

@@ -1,9 +1,9 @@
-"""The same network with real packets: a namespace for each node, for those who are root.
+"""A network with real packets and one namespace per node. Needs root.
 
-All nodes hang on one bridge of this machine, where clients sit and see every node. A way is cut by
-telling the kernel of the sending node a hardware address that nobody has: its packets are sent and
-arrive nowhere. So connections hang, the kernel sends again and again, and what it still holds when
-the way is open again arrives then. Needs `ip` and no packet filter.
+All nodes are attached to one bridge on this machine, from which clients can reach every node. To
+cut a route, we give the sender's kernel an unused hardware address for the receiver, so its packets
+go nowhere. Connections hang and the kernel retransmits. Whatever it still holds is delivered when
+the route reopens. Needs `ip`, but no packet filter.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ NOBODY = "02:00:00:00:00:fe"
 
 
 class Namespaces:
-    """As `partition.Network`; a way that is held loses its packets too, but not for good."""
+    """Like `partition.Network`. A held route drops packets too, but TCP retransmits them."""
 
     def __init__(self) -> None:
         self._tag = f"{random.SystemRandom().randrange(16**4):04x}"
@@ -34,7 +34,7 @@ class Namespaces:
         ip("link", "set", self._bridge, "up")
 
     def serve(self, node: Node) -> None:
-        """Give `node`, whose id is a number, a namespace, in which it starts."""
+        """Create the namespace in which `node` will start. Its id must be a number."""
         name, outer, inner = self._name(node.nid), f"{self._bridge}-{node.nid}", "eth0"
         ip("netns", "add", name)
         ip("link", "add", outer, "type", "veth", "peer", "name", inner, "netns", name)
@@ -51,12 +51,12 @@ class Namespaces:
                 self._show(way)
 
     def leave(self, nid: str) -> None:
-        """That node has ended for good."""
+        """Remove the namespace of a node that has stopped for good."""
         self._nids.remove(nid)
         ip("netns", "del", self._name(nid))
 
     def cut(self, ways: Iterable[Way]) -> None:
-        """Lose what is sent on these ways, whatever held before on any other."""
+        """Drop all traffic on these routes, and open all other routes."""
         before, self._cut = self._cut, set(ways)
         for way in before ^ self._cut:
             self._show(way)
@@ -64,11 +64,11 @@ class Namespaces:
     hold = cut
 
     def heal(self) -> None:
-        """Open all ways."""
+        """Open all routes."""
         self.cut(())
 
     def close(self) -> None:
-        """Take everything down; the nodes must have ended."""
+        """Tear down the network. The nodes must have stopped."""
         for nid in list(self._nids):
             self.leave(nid)
         ip("link", "del", self._bridge)

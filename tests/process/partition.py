@@ -1,15 +1,16 @@
-"""A network that can be cut between real nodes, without root: a proxy before every peer port.
+"""Partitions between real nodes without root, using a proxy in front of every peer port.
 
-Each node listens on 127.0.0.1 and tells the others an address of its own in 127.0.0.0/8
-(`-a 127.0.0.12:PORT --bind 127.0.0.1`), where this proxy takes its peer connections and passes
-them on. The greeting on a connection says who dialled, so that each direction between each two
-nodes can be treated by itself. Clients connect past the proxy: they sit beside their node.
+Each node listens on 127.0.0.1 but advertises an address of its own in 127.0.0.0/8, with flags like
+`-a 127.0.0.12:PORT --bind 127.0.0.1`. The proxy accepts its peer connections there and forwards
+them. The greeting on a connection identifies the caller, so each route (a `Way`: one direction
+between two nodes) can be controlled separately. Clients bypass the proxy, as if they ran next to
+their node.
 
-A way that is CUT swallows what is sent, as a real partition does: connections stay and say
-nothing, new ones hang, and the end of one side is not seen on the other. HELD ways keep what is
-sent, to deliver it late. `heal` opens all ways, delivers what was held, and resets the connections
-that lost something. Questions of nodes that have no link yet do not say who asks: they are cut off
-from a node as soon as all the others are.
+A CUT route drops traffic as a real partition does: open connections go silent, new ones hang, and
+one side does not see the other close. A HELD route buffers traffic to deliver it late. `heal` opens
+all routes, delivers the buffered traffic, and resets the connections that lost data. Requests from
+nodes that have no link yet do not identify the caller. They are cut off from a node once all other
+nodes are.
 """
 
 from __future__ import annotations
@@ -29,17 +30,17 @@ from pyraft_fast.consensus.identity import read_hello
 from pyraft_fast.errors import ProtocolError
 from tests.process.cluster import LOOPBACK, Node
 
-FIRST_HOST: Final = 11  # of 127.0.0.0/24
-STRANGER: Final = ""  # a caller that has not said, or will not say, who it is
+FIRST_HOST: Final = 11  # in 127.0.0.0/24
+STRANGER: Final = ""  # a caller that has not identified itself
 HELD_BYTES_MAX: Final = 64 << 20
 ANSWER_SECONDS: Final = 10.0
 RESET_AT_CLOSE: Final = struct.pack("ii", 1, 0)
-Way = tuple[str, str]  # from this node to that one
+Way = tuple[str, str]  # a route: (sender, receiver)
 T = TypeVar("T")
 
 
 class Fate(enum.Enum):
-    """What becomes of bytes on a way."""
+    """What happens to bytes on a route."""
 
     OPEN = "open"
     CUT = "cut"
@@ -47,13 +48,13 @@ class Fate(enum.Enum):
 
 
 def both(ones: Iterable[str], others: Iterable[str]) -> list[Way]:
-    """Every way between two groups, in both directions."""
+    """All routes between two groups, in both directions."""
     pairs = list(itertools.product(ones, others))
     return [*pairs, *((b, a) for a, b in pairs)]
 
 
 class Network:
-    """The proxies of one cluster, on a thread of their own. Use `serve` before a node starts."""
+    """The proxies of one cluster, in their own thread. Call `serve` before a node starts."""
 
     def __init__(self) -> None:
         self._fates: dict[Way, Fate] = {}
@@ -74,7 +75,7 @@ class Network:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(ANSWER_SECONDS)
 
     def serve(self, node: Node) -> None:
-        """Stand before the peer port of `node`, which is known at an address of ours from now on.
+        """Put a proxy in front of the peer port of `node`, and make the node advertise it.
 
         The node's id must be a number.
         """
@@ -89,7 +90,7 @@ class Network:
         self._names.append(nid)
 
     def leave(self, nid: str) -> None:
-        """Nobody stands before that node any more."""
+        """Remove a node's proxy."""
         self._do(self._leave(nid))
 
     async def _leave(self, nid: str) -> None:
@@ -99,15 +100,15 @@ class Network:
             wire.end(reset=True)
 
     def cut(self, ways: Iterable[Way]) -> None:
-        """Swallow what is sent on these ways, whatever held before on any other."""
+        """Drop all traffic on these routes, and open all other routes."""
         self._set(dict.fromkeys(ways, Fate.CUT))
 
     def hold(self, ways: Iterable[Way]) -> None:
-        """Keep back what is sent on these ways."""
+        """Buffer all traffic on these routes, and open all other routes."""
         self._set(dict.fromkeys(ways, Fate.HELD))
 
     def heal(self) -> None:
-        """Open all ways."""
+        """Open all routes."""
         self._set({})
 
     def _set(self, fates: dict[Way, Fate]) -> None:
@@ -119,7 +120,7 @@ class Network:
         self._do(change())
 
     def fate(self, way: Way) -> Fate:
-        """What becomes of bytes on `way` now."""
+        """What currently happens to bytes on `way`."""
         if STRANGER not in way:
             return self._fates.get(way, Fate.OPEN)
         known = way[1] if way[0] == STRANGER else way[0]
@@ -131,7 +132,7 @@ class Network:
         return fates.pop() if len(fates) == 1 else Fate.OPEN
 
     def close(self) -> None:
-        """End all connections and the thread."""
+        """Close all connections and stop the thread."""
 
         async def end() -> None:
             for server in self._servers.values():
@@ -140,25 +141,25 @@ class Network:
             await asyncio.gather(*dials, return_exceptions=True)
             for wire in list(self._wires):
                 wire.end(reset=True)
-            while self._open_sides:  # a transport that was ended closes in a later turn
+            while self._open_sides:  # an aborted transport closes in a later turn
                 await asyncio.sleep(0)
 
         self._do(end())
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join(ANSWER_SECONDS)
 
-    # Of the wires
+    # Called by the wires
 
     def opened(self, wire: _Wire) -> None:
-        """A wire began, with the side that dialled."""
+        """Register a wire whose caller has connected."""
         self._wires.add(wire)
 
     def closed(self, wire: _Wire) -> None:
-        """A wire is over."""
+        """Forget a wire that has closed."""
         self._wires.discard(wire)
 
     def count(self, sides: int) -> None:
-        """So many sides opened; fewer than none: closed."""
+        """Add to the number of open sides. `sides` is negative when they close."""
         self._open_sides += sides
 
     def dial(self, wire: _Wire, port: int) -> None:
@@ -173,19 +174,19 @@ class Network:
 
 
 class _Wire:
-    """One peer connection: the side that dialled and the side that was dialled."""
+    """One peer connection, with a side for the caller and a side for the target."""
 
     def __init__(self, network: Network, target: str, port: int) -> None:
         self.network = network
         self.target = target
-        self.caller: str | None = None  # None until the first frame is there
+        self.caller: str | None = None  # None until the first frame has arrived
         self._port = port
         self._over = False
         self.callers = _Side(self)
         self.targets = _Side(self)
 
     def way(self, side: _Side) -> Way:
-        """The way of what `side` sends."""
+        """The route taken by the bytes that `side` sends."""
         caller = self.caller or STRANGER
         return (caller, self.target) if side is self.callers else (self.target, caller)
 
@@ -194,7 +195,7 @@ class _Wire:
         return self.targets if side is self.callers else self.callers
 
     def up(self, side: _Side) -> None:
-        """A side is connected; the other half follows the first."""
+        """Handle a side that has connected. If it is the caller, dial the target."""
         if side is self.callers:
             self.network.opened(self)
             self.network.dial(self, self._port)
@@ -203,7 +204,7 @@ class _Wire:
         self.changed()
 
     def received(self, side: _Side) -> None:
-        """Pass on what `side` sent, as its way allows."""
+        """Forward what `side` sent, if its route allows."""
         if self.caller is None:
             if side is not self.callers:
                 return
@@ -224,7 +225,7 @@ class _Wire:
         side.sent.clear()
 
     def changed(self) -> None:
-        """The fates of ways changed, or a side came up or ended."""
+        """Update the wire after a route has changed, or a side has connected or closed."""
         sides = (self.callers, self.targets)
         for side in sides:
             self.received(side)
@@ -236,7 +237,7 @@ class _Wire:
                 self.end(reset=False)
 
     def end(self, reset: bool) -> None:
-        """End both sides: what is on its way arrives first, or the connection is reset."""
+        """Close both sides, either after flushing pending data or with a reset."""
         self._over = True
         for side in (self.callers, self.targets):
             if side.transport is None:
@@ -251,14 +252,14 @@ class _Wire:
 
 
 class _Side(asyncio.Protocol):
-    """One end of a wire; what it sent and nobody was given yet is in `sent`."""
+    """One end of a wire. `sent` holds the bytes from it that have not been forwarded yet."""
 
     def __init__(self, wire: _Wire) -> None:
         self._wire = wire
         self.transport: asyncio.Transport | None = None
         self.sent = bytearray()
         self.ended = False
-        self.spoiled = False  # some of what it sent was lost: the rest would make no sense
+        self.spoiled = False  # some of its bytes were dropped, so the rest is useless
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
@@ -282,14 +283,14 @@ class _Side(asyncio.Protocol):
         self._read(lambda transport: transport.resume_reading())
 
     def _read(self, act: Callable[[asyncio.Transport], None]) -> None:
-        """This side takes no more for now, or again: so the other is read or not."""
+        """Apply backpressure: pause or resume reading from the other side."""
         other = self._wire.other(self).transport
         if other is not None and not other.is_closing():
             act(other)
 
 
 def _caller_in(data: bytes | bytearray) -> str | None:
-    """Who the first frame of a connection says is calling; None while it is not all there."""
+    """The caller named in a connection's first frame, or None if that frame is incomplete."""
     reader = FrameReader()
     reader.feed(bytes(data))
     try:
@@ -302,5 +303,5 @@ def _caller_in(data: bytes | bytearray) -> str | None:
 
 
 def isolate(nid: str, names: Sequence[str]) -> list[Way]:
-    """Every way to and from one node."""
+    """All routes to and from one node."""
     return both([nid], [name for name in names if name != nid])

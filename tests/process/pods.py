@@ -1,7 +1,7 @@
-"""Pods of a StatefulSet, rehearsed without a cluster: each has a network namespace of its own, and
-a new address whenever it is made anew. A small name server knows them, as that of Kubernetes does.
+"""Simulates the pods of a StatefulSet without Kubernetes.
 
-Needs root, `ip` and nothing else.
+Each pod has its own network namespace, and gets a new address whenever it is recreated. A small
+name server resolves their names, as the one in Kubernetes does. Needs only root and `ip`.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from tests.process.cluster import ROOT, Node
 from tests.process.namespaces import ip
 
 DOMAIN: Final = "cluster.local"
-ADDRESS, FOUND, NO_SUCH_NAME = 1, 0x8580, 0x8583  # of the protocol: a kind of record, two results
+ADDRESS, FOUND, NO_SUCH_NAME = 1, 0x8580, 0x8583  # DNS: a record type and two response flags
 
 
 class Names:
-    """A name server for addresses of IPv4, whose answers nobody may keep."""
+    """An IPv4 name server whose answers must not be cached."""
 
     def __init__(self, host: str) -> None:
         self.known: dict[str, list[str]] = {}
@@ -64,7 +64,7 @@ class Names:
 
 
 class Pod(Node):
-    """A node whose command is that of the StatefulSet."""
+    """A node that runs the StatefulSet's command."""
 
     def command(self) -> list[str]:
         return [*self.launcher, sys.executable, *self.program, "--dir", str(self.folder)]
@@ -87,7 +87,7 @@ class Pods:
         self.names = Names(f"{self._net}.254")
 
     def start(self, ordinal: int, host_number: int) -> Pod:
-        """Make pod `ordinal` anew, at an address of its own, with the volume that it had."""
+        """Create pod `ordinal` at the given address, with the volume that it had before."""
         name, host = f"{self._name}-{ordinal}", f"{self._net}.{host_number}"
         self._make_namespace(name, host)
         pod = Pod(name, self._folder / name, port=5010)
@@ -108,7 +108,7 @@ class Pods:
         return pod
 
     def _args(self, name: str, secrets: str) -> list[str]:
-        """What the container is started with."""
+        """The container's arguments."""
         (container,) = self._spec["template"]["spec"]["containers"]
         values = {"POD_NAME": name, "NAMESPACE": "default"}
         assert {one["name"] for one in container["env"]} == values.keys()
@@ -116,7 +116,7 @@ class Pods:
         return [arg.replace("/secrets", secrets) for arg in args]
 
     def end(self, ordinal: int) -> None:
-        """Nothing is left of a pod but its volume; its process has ended."""
+        """Remove a pod whose process has exited, but keep its volume."""
         pod = self.pods.pop(ordinal)
         pod.cleanup()
         namespace = pod.launcher[-1]
@@ -131,7 +131,7 @@ class Pods:
         ip("link", "del", self._bridge)
 
     def _publish(self) -> None:
-        """The records of the headless service."""
+        """Update the DNS records of the headless service."""
         service = f"{self._spec['serviceName']}.default.svc.{DOMAIN}"
         self.names.known = {f"{pod.nid}.{service}": [pod.host] for pod in self.pods.values()}
         if self.pods:
@@ -145,7 +145,7 @@ class Pods:
         ip("link", "set", outer, "master", self._bridge, "up")
         ip("-n", namespace, "link", "set", "eth0", "up")
         ip("-n", namespace, "link", "set", "lo", "up")
-        settings = Path("/etc/netns") / namespace  # `ip netns exec` shows them as those of /etc
+        settings = Path("/etc/netns") / namespace  # `ip netns exec` mounts these files over /etc
         settings.mkdir(parents=True)
         search = f"default.svc.{DOMAIN} svc.{DOMAIN} {DOMAIN}"
         (settings / "resolv.conf").write_text(

@@ -1,6 +1,6 @@
-"""Earlier releases, next to today's: taken from the history, and built once.
+"""Earlier releases, taken from the Git history and built once.
 
-Their Cython modules are enough; what mypyc compiles runs from its sources.
+Only their Cython modules are built. The modules that mypyc would compile run from source.
 """
 
 from __future__ import annotations
@@ -48,13 +48,13 @@ setup(
 
 
 def released(commit: str = RELEASED) -> dict[str, str]:
-    """The environment in which nodes run that version. Skips the test where it is not there."""
+    """The environment in which nodes run that release. Skips the test if it is unavailable."""
     if not hasattr(os, "memfd_create"):
         pytest.skip("earlier releases do not run on this build of Python")
     place = Path(sys.prefix) / "released"
     place.mkdir(exist_ok=True)
     folder = place / f"{commit}-{sysconfig.get_config_var('SOABI')}"
-    with (place / "lock").open("w") as lock:  # tests run side by side
+    with (place / "lock").open("w") as lock:  # tests run in parallel
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not folder.exists():
             _build(commit, folder)

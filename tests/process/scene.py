@@ -28,7 +28,7 @@ class Scene:
     load: Load
     dice: random.Random
     stall_seconds: tuple[float, float]
-    notes: list[str] = field(default_factory=list)  # figures for people
+    notes: list[str] = field(default_factory=list)  # extra figures for the report
 
     def progress(self, writes: int = 20, seconds: float = WAIT_SECONDS) -> None:
         """Wait until this many more writes have been acknowledged."""
@@ -74,13 +74,13 @@ class Scene:
 
     @property
     def network(self) -> Network | Namespaces:
-        """What lies between the nodes."""
+        """The network between the nodes."""
         return self.rig.network
 
 
-ANSWER_SECONDS_MAX: Final = 4.5  # 4 s are promised
+ANSWER_SECONDS_MAX: Final = 4.5  # nodes promise 2.5 s
 PATIENCE_SECONDS: Final = 8.0  # timeout of clients that measure how late replies are
-HASTE_SECONDS: Final = 1.5  # of clients that try elsewhere
+HASTE_SECONDS: Final = 1.5  # timeout of clients that quickly try another node
 SILENCE_SECONDS_MAX: Final = 15.0  # longest gap between writes; a failover takes far less
 
 Fault = Callable[[Scene], None]

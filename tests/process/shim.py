@@ -1,6 +1,6 @@
-"""A node's disk and clock under the test's control: `shim.c`, built here and loaded into one node.
+"""Lets a test control a node's disk and clock, by building `shim.c` and preloading it.
 
-Both processes of the node obey one small file that is mapped into memory on both sides.
+The test and both of the node's processes share the settings in a small memory-mapped file.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ TORN: Final = 2
 
 
 class Knob(IntEnum):
-    """The places in `struct control`."""
+    """The fields of `struct control`."""
 
     CLOCK_OFFSET_NS = 0
     ROOM_BYTES = 1
@@ -35,7 +35,7 @@ class Knob(IntEnum):
 
 @functools.cache
 def library() -> Path:
-    """The shim, compiled once per run of the tests."""
+    """The shim, compiled once per test run."""
     folder = tempfile.TemporaryDirectory(prefix="pyraft-shim-")
     _FOLDERS.append(folder)
     made = Path(folder.name) / "shim.so"
@@ -49,7 +49,7 @@ _FOLDERS: Final[list[tempfile.TemporaryDirectory[str]]] = []  # removed when the
 
 
 class Shim:
-    """What one node's disk and clock do. Make it before the node starts."""
+    """Controls one node's disk and clock. Create it before the node starts."""
 
     def __init__(self, node: Node, file: Path) -> None:
         file.write_bytes(bytes(WORD_BYTES * len(Knob)))
@@ -64,16 +64,16 @@ class Shim:
         }
 
     def set(self, knob: Knob, value: int) -> None:
-        """From now on."""
+        """Set a knob, with immediate effect."""
         at = knob * WORD_BYTES
         self._map[at : at + WORD_BYTES] = value.to_bytes(WORD_BYTES, "little", signed=True)
 
     def get(self, knob: Knob) -> int:
-        """As it is now."""
+        """Return a knob's current value."""
         at = knob * WORD_BYTES
         return int.from_bytes(self._map[at : at + WORD_BYTES], "little", signed=True)
 
     def heal(self) -> None:
-        """A good disk and the right time."""
+        """Restore a working disk and the correct time."""
         for knob in Knob:
             self.set(knob, -1 if knob is Knob.ROOM_BYTES else 0)

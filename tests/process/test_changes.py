@@ -1,4 +1,4 @@
-"""What clients of three nodes are told of changes that others make elsewhere."""
+"""Clients of three nodes are notified of changes that are made through other nodes."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_all_nodes_tell_the_same_events(three: Cluster) -> None:
 
 
 def test_nobody_keeps_what_is_old_when_the_leader_is_killed(three: Cluster) -> None:
-    """A client at each follower reads while others write; then nothing old is left with it."""
+    """A client on each follower caches reads while others write. No stale value may remain."""
     leader = three.leader()
     others = [node for node in three.nodes if node is not leader]
     keys = [f"k{number}" for number in range(5)]
@@ -80,7 +80,7 @@ def test_nobody_keeps_what_is_old_when_the_leader_is_killed(three: Cluster) -> N
     with others[0].client(decode_responses=True) as client:
         now = dict(zip(keys, client.mget(keys), strict=True))
     for keeper in keepers:
-        keeper.read(["none"], together=False)  # behind all that this node has yet to apply
+        keeper.read(["none"], together=False)  # waits until this node has caught up
         kept = {key: value for key, value in keeper.kept.items() if not str(value).startswith("-")}
         assert kept.items() <= {**now, "none": None}.items()
         keeper.close()

@@ -1,4 +1,4 @@
-"""The clients against three nodes that die, stand still and start again: each write counts once."""
+"""Each client write takes effect once, while three nodes die, stall and restart."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ from pyraft_fast import raft
 from tests.machines.orders import Orders, Stock
 raise SystemExit(raft.make_default_node(machines=[Orders, Stock]).run())
 """
-PATIENCE: dict[str, Any] = {"timeout": 120, "silence": 3}  # on a machine that has much else to do
+PATIENCE: dict[str, Any] = {"timeout": 120, "silence": 3}  # the machine may be busy
 
 
 @pytest.fixture
 def shop(tmp_path: Path) -> Iterator[Cluster]:
-    """Three nodes of a program with machines."""
+    """Three nodes that run a program with typed machines."""
     program = tmp_path / "shop.py"
     program.write_text(PROGRAM.format(root=str(ROOT)))
     with cluster(tmp_path, 3, program=[str(program)]) as made:
@@ -48,7 +48,7 @@ def killed(node: Node) -> None:
 
 
 def paused(node: Node) -> None:
-    """Long enough for clients to go elsewhere with what it has taken from them."""
+    """Pause a node for long enough that clients retry their pending commands elsewhere."""
     with standing_still(node):
         until = time.monotonic() + 4
         eventually(lambda: time.monotonic() > until)
@@ -72,7 +72,7 @@ def restarted(node: Node) -> None:
 
 
 class Counting:
-    """Threads and coroutines that count, each under keys of its own and one that all share."""
+    """Threads and coroutines that each increment their own keys and one shared key."""
 
     def __init__(self, members: str) -> None:
         self.members = members
@@ -112,7 +112,7 @@ class Counting:
                 self.counts[name] += 1
                 await client.command("INCR", "all")
                 assert await client[Stock].put(name, 1) == before + 1
-                await asyncio.sleep(5 * THINK_SECONDS)  # there are 20
+                await asyncio.sleep(5 * THINK_SECONDS)  # there are 20 coroutines
 
         async def count_all() -> None:
             async with AsyncClient(self.members, **PATIENCE) as client:
@@ -121,7 +121,7 @@ class Counting:
         asyncio.run(count_all())
 
     def end(self) -> int:
-        """Stop; returns how much was counted, each once."""
+        """Stop, check that each increment counted once, and return the total."""
         self.over.set()
         for thread in self._all:
             thread.join()
@@ -136,7 +136,7 @@ class Counting:
 
 @pytest.mark.parametrize("fault", sample(2, [killed, paused, restarted]))
 def test_each_write_counts_once(shop: Cluster, fault: Callable[[Node], None]) -> None:
-    """The leader, and then each node in turn, as in a rolling restart."""
+    """The fault hits the leader, and then each node in turn, as in a rolling restart."""
     counting = Counting(shop.nodes[0].addr)
     dice = random.Random(7)
     try:
@@ -158,7 +158,7 @@ def test_each_write_counts_once(shop: Cluster, fault: Callable[[Node], None]) ->
 
 @pytest.mark.parametrize("way", sample(1, WAYS))
 def test_a_write_that_a_node_holds_back_does_not_happen_later(shop: Cluster, way: str) -> None:
-    """The node stands still with the write in its socket, until its client has given up."""
+    """The node is paused with the write in its socket until the client has given up."""
     node = shop.follower()
     other = next(one for one in shop.nodes if one is not node)
     with WAYS[way](node.addr, timeout=3, silence=3) as client, other.client() as plain:
@@ -217,7 +217,7 @@ def test_machines_are_called_as_on_a_node(shop: Cluster, way: str) -> None:
 
 @pytest.mark.parametrize("way", sample(1, reversed(WAYS)))
 def test_who_waits_goes_on_at_another_node(shop: Cluster, way: str) -> None:
-    """Each element reaches one caller, though the node at which they wait dies."""
+    """Each element reaches one caller, even though the node on which they wait dies."""
     node = shop.follower()
     found: list[Any] = []
     with WAYS[way](node.addr, timeout=60, silence=1) as client:

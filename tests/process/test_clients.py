@@ -1,4 +1,4 @@
-"""Stock clients, each in the version people have: redis-py 3.4.1, 5, 7 and 8, and redis-cli."""
+"""Stock clients in the versions that people use: redis-py 3.4.1, 5, 7 and 8, and redis-cli."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.process.cluster import Cluster, Node, eventually
 CLIENTS = Path(sys.prefix) / "clients"
 VERSIONS = ("3.4.1", "5", "7", "8")
 
-# Run by every redis-py: connect as it does by default, write, read, expire, pipeline, and say so.
+# Run with each redis-py: connect with the defaults, write, read, expire, pipeline, and report.
 SCRIPT = """
 import contextlib, sys
 with contextlib.suppress(ImportError):
@@ -153,9 +153,9 @@ def test_redis_cli_interactive_with_hints(node: Node) -> None:
     prompt = f"127.0.0.1:{node.port}> "
     terminal.expect(prompt)
     terminal.type("set key 'a value'\r")
-    terminal.expect("OK", prompt)  # what is typed before the prompt is thrown away
+    terminal.expect("OK", prompt)  # input before the prompt is discarded
     terminal.type("get ")
-    terminal.expect("key")  # the hint of the argument, from COMMAND DOCS
+    terminal.expect("key")  # the argument hint, from COMMAND DOCS
     terminal.type("key\r")
     terminal.expect('"a value"', prompt)
     terminal.type("exit\r")

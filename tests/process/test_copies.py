@@ -1,4 +1,4 @@
-"""Older files, copies beside the original, swapped folders: all are named, and harm no others."""
+"""Outdated files, cloned nodes and swapped folders are all reported, and harm no other node."""
 
 from __future__ import annotations
 

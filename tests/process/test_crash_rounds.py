@@ -26,10 +26,10 @@ WRITES_BEFORE_KILL = 150
 
 
 class Load(threading.Thread):
-    """One client: sets unique keys, appends to a list and counts, through whichever node answers.
+    """A client that sets unique keys, appends to a list and counts, through any node that answers.
 
-    What was acknowledged must survive. What was not (an error, a broken connection) may or may
-    not have happened, so it is only checked for having happened at most once.
+    Acknowledged writes must survive. A write that got an error or a broken connection may or may
+    not have happened, so we only check that it happened at most once.
     """
 
     def __init__(self, name: str, nodes: list[Node], dice: random.Random) -> None:

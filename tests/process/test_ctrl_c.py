@@ -71,13 +71,13 @@ def test_ctrl_c_in_join(tmp_path: Path, how: str, said: str) -> None:
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_process_that_the_program_forked_ends_by_signals_as_ever() -> None:
-    """As `Process.terminate()` of multiprocessing expects."""
+    """`Process.terminate()` in multiprocessing relies on this."""
     calls: list[int] = []
     ready, tell = os.pipe()
     with on_signals(lambda: calls.append(1)):
         child = os.fork()
         if child == 0:
-            os.write(tell, b"!")  # what came earlier is dropped by Python
+            os.write(tell, b"!")  # Python drops signals that arrive earlier
             time.sleep(5)
             os._exit(0)
         assert os.read(ready, 1) == b"!"
@@ -107,7 +107,7 @@ def test_the_end_of_a_terminal_ends_a_node_in_order_unless_it_is_to_stay() -> No
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_within_the_work_of_another_changes_nothing(number: signal.Signals) -> None:
-    """A supervisor may tell a whole group, and a shell in it tells its child once more."""
+    """A supervisor may signal a whole group, and a shell in that group forwards the signal too."""
     lock = threading.Lock()
     calls: list[bool] = []
 

@@ -1,4 +1,4 @@
-"""Data go into clusters and out: the page about it, as people type it, and what it promises."""
+"""Moving data in and out of clusters: runs the documented commands and checks their promises."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT), "PYTHONUNBUFFERED": "1"}
 
 
 def run(*words: str, status: int = 0, **options: Any) -> str:
-    """Run a command of the product; what it says on both outputs."""
+    """Run a pyraft-fast command, and return its standard output and standard error."""
     done = subprocess.run(
         [*PRODUCT, *words], capture_output=True, text=True, timeout=WAIT_SECONDS,
         env={**ENVIRONMENT, **options.pop("env", {})}, **options,
@@ -97,7 +97,7 @@ def fill(client: redis.Redis) -> None:
 
 
 def everything(client: redis.Redis) -> dict[str, Any]:
-    """Each key with its value, as far as it says something about both sides."""
+    """All keys and their values, in a form that can be compared between the two servers."""
     looks: dict[str, Callable[[str], Any]] = {
         "string": client.get, "list": lambda key: client.lrange(key, 0, -1),
         "hash": client.hgetall, "set": lambda key: set(client.smembers(key)),
@@ -105,7 +105,7 @@ def everything(client: redis.Redis) -> dict[str, Any]:
     }  # fmt: skip
     kinds = {key: client.type(key) for key in client.scan_iter(count=1000)}
     found = {key: looks[kind](key) for key, kind in kinds.items() if kind != "none"}
-    return {key: value for key, value in found.items() if value is not None}  # it ended just now
+    return {key: value for key, value in found.items() if value is not None}  # None: just expired
 
 
 def words_of(block: str) -> list[str]:
@@ -113,7 +113,7 @@ def words_of(block: str) -> list[str]:
 
 
 def test_the_page_as_it_is_typed(tmp_path: Path, source: redis.Redis, node: Node) -> None:
-    """Its blocks, one after the other: a move, a backup, one node and then three from it."""
+    """Runs the page's blocks in order: a move, a backup, and restores to one node and to three."""
     places = {str(port): str(free_port()) for port in (5020, 5030, 5910)}
     places |= {"5010": str(node.port), "6379": str(port_of(source)), "/var/backups": str(tmp_path)}
     here = tmp_path / "here"
@@ -135,7 +135,7 @@ def test_the_page_as_it_is_typed(tmp_path: Path, source: redis.Redis, node: Node
         for block in BLOCKS:
             block = re.sub("|".join(places), lambda found: places[found[0]], block)
             serving = [line for line in words_of(block) if line.startswith("pyraft-fast -i")]
-            serving = [line for line in serving if not line.endswith("&")]  # the drill ends its own
+            serving = [line for line in serving if not line.endswith("&")]  # the drill stops those
             if serving and node.process is not None and node.process.poll() is None:
                 node.stop()
             end_all(running)
@@ -173,7 +173,7 @@ def end_all(running: list[subprocess.Popen[bytes]]) -> None:
 
 
 def follow(words: list[str], node: Node, source: redis.Redis) -> None:
-    """Changes arrive while it runs, and all that is there at the switch."""
+    """Changes must be copied while the import follows, and none may be missing at the switch."""
     process = subprocess.Popen([*PRODUCT, *words], env=ENVIRONMENT, stdout=subprocess.PIPE)
     ours = node.client()
     before = source.get("text 7")
@@ -269,7 +269,7 @@ def test_the_password_of_the_source(tmp_path: Path, source: redis.Redis, node: N
 def test_a_long_list_comes_in_pieces(source: redis.Redis, node: Node) -> None:
     node.start()
     eventually(node.answers)
-    pieces = [f"{number:06}" * 2**18 for number in range(50)]  # 1.5 MB each, and hard to pack
+    pieces = [f"{number:06}" * 2**18 for number in range(50)]  # 1.5 MB each, hard to compress
     for piece in pieces:
         source.rpush("long", piece)
     source.config_set("rdbcompression", "no")
@@ -296,7 +296,7 @@ def test_tools_of_redis_move_keys_both_ways(source: redis.Redis, node: Node) -> 
 
 
 def test_a_backup_is_of_one_moment_while_writes_go_on(three: Cluster, tmp_path: Path) -> None:
-    """Every node's backup has what was acknowledged before; a transaction is in it or not."""
+    """Each node's backup has all earlier acknowledged writes, and no partial transaction."""
     leader = three.leader().client()
     run_writes = "for i=1,2000 do redis.call('set', 'k'..i, ARGV[1]) end"
     for number, node in enumerate(three.nodes):
@@ -312,7 +312,7 @@ def test_a_backup_is_of_one_moment_while_writes_go_on(three: Cluster, tmp_path: 
         values = set(re.findall(r"^k\d+ \[1\] '(\d+)'", shown, re.MULTILINE))
         assert len(values) == 1 and int(*values) >= number, values
     leader.flushall()
-    run("import", str(backup), "--to", three.nodes[0].addr)  # into a cluster that runs
+    run("import", str(backup), "--to", three.nodes[0].addr)  # into a running cluster
     assert {leader.get(f"k{number}") for number in (1, 77, 2000)} == values
     cut = tmp_path / "cut.backup"
     cut.write_bytes(backup.read_bytes()[:-5])

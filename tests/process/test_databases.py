@@ -1,5 +1,4 @@
-"""Other databases than 0 on three nodes: written on one, read on another, there after a start from
-a snapshot and the log behind it."""
+"""Databases other than 0 replicate to three nodes, and survive a restart from snapshot and log."""
 
 import pytest
 

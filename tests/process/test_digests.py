@@ -17,7 +17,7 @@ from tests.samples import sample
 from tests.worker.test_differential import FAMILIES, Dealer
 
 EXIT_DIVERGED = 4
-HANDLERS = ("stamp", "pick", "first")  # each makes something else of an entry on every node
+HANDLERS = ("stamp", "pick", "first")  # each gives a different result on every node
 PROGRAM = """
 import os
 import random
@@ -65,7 +65,7 @@ Made = Callable[..., Cluster]
 
 @pytest.fixture
 def made(tmp_path: Path) -> Iterator[Made]:
-    """Make and start a cluster of three with own handlers."""
+    """A factory that starts three nodes with custom handlers."""
     clusters: list[Cluster] = []
 
     def make(*flags: str, versions: str = "111") -> Cluster:
@@ -83,10 +83,10 @@ def made(tmp_path: Path) -> Iterator[Made]:
 
 
 def press(node: Node, *commands: list[str], most: int = 400) -> int:
-    """Send commands one by one, round and round, until the node serves no more; how many.
+    """Send the commands in a cycle until the node stops serving. Returns how many it served.
 
-    The first of two comes twice in a round: every 16th entry is digested, and it is to be each of
-    them in turn.
+    With two commands, the first is sent twice per cycle. Only every 16th entry is digested, and an
+    odd cycle length lets both commands take that place.
     """
     client = node.client()
     if len(commands) == 2:
@@ -100,7 +100,7 @@ def press(node: Node, *commands: list[str], most: int = 400) -> int:
 
 
 def end_of(node: Node) -> str:
-    """Await the end of a node; its last words."""
+    """Wait for a node to exit, and return the line that says why."""
     assert node.process is not None
     assert node.process.wait(WAIT_SECONDS) == EXIT_DIVERGED, node.text()
     return next(line for line in node.text().splitlines() if "this node stops" in line)
@@ -141,7 +141,7 @@ def test_the_one_node_with_another_handler_stops_alone(made: Made, mode: str) ->
 
 
 def deal(cluster: Cluster, seed: int, turns: int) -> None:
-    """Random commands of every data type, through any node; errors are part of it."""
+    """Send random commands for every data type through any node. Some are meant to fail."""
     dealer = Dealer(seed)
     clients = [node.client(decode_responses=False) for node in cluster.running()]
     for turn in range(turns):
@@ -154,7 +154,7 @@ def deal(cluster: Cluster, seed: int, turns: int) -> None:
 
 
 def agree(cluster: Cluster) -> None:
-    """Await that all voters are known by each to have the same data, up to the very end."""
+    """Wait until every voter knows that all digests agree up to the last entry."""
 
     def agreed() -> bool:
         found = [node.info() for node in cluster.running()]
@@ -166,7 +166,7 @@ def agree(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize("mode", sample(1, ["all", "sampled"]))
 def test_deterministic_handlers_are_never_accused(made: Made, mode: str) -> None:
-    """Not across a restart, a lost folder and its snapshot, nor a rolling restart."""
+    """This holds across a restart, a lost folder and its snapshot, and a rolling restart."""
     cluster = made("--digests", mode, "--log-max", "150")
     deal(cluster, 1, 500)
     agree(cluster)
@@ -219,7 +219,7 @@ def test_a_wrong_node_stays_down_until_its_files_are_deleted(
     while press(steady, ["version", "key"], most=20) and cluster.running()[-1] is odd:
         continue
     assert "handler 'version'" in end_of(odd)
-    odd.env["HANDLER_VERSION"] = "1"  # mended, but the data of its snapshot are still wrong
+    odd.env["HANDLER_VERSION"] = "1"  # fixed, but its snapshot still has wrong data
     odd.start()
     eventually(lambda: odd.process and odd.process.poll() == 1, what=odd.text)
     assert "was stopped since its data were wrong" in odd.text().splitlines()[-1]

@@ -1,4 +1,4 @@
-"""A node inside a program: `with` and `async with` begin and end it in order, whatever happens."""
+"""A node inside a program: `with` and `async with` always start and stop it cleanly."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ finally:
     say("runs", node.engine.running)
 """
 ENDED = ["runs False"]
-INTERRUPTED = -signal.SIGINT  # as of any program of Python's that Ctrl-C ends
+INTERRUPTED = -signal.SIGINT  # as for any Python program that Ctrl-C ends
 
 
 @pytest.mark.parametrize(
@@ -125,7 +125,7 @@ sys.exit(3)
 
 
 def test_a_node_ends_with_its_program(tmp_path: Path) -> None:
-    """In order, and not before the last thread that the program waits for."""
+    """It stops cleanly, and only after the last thread that the program waits for."""
     flags = f"-i 1 -a 127.0.0.1:{free_port()} --dir '{tmp_path}/my data'"
     done = subprocess.run(
         [sys.executable, "-c", ENDS], env={**os.environ, "PYTHONPATH": str(ROOT), "NODE": flags},
@@ -155,7 +155,7 @@ class Broken(Exception):
 
 
 def in_loop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
-    """Run a test as a program's coroutine."""
+    """Run a coroutine test in its own event loop."""
 
     @wraps(test)
     def run(**given: Any) -> None:
@@ -195,7 +195,7 @@ async def test_nothing_blocks_the_loop(make: Callable[..., RaftNode]) -> None:
     async with make() as node:
         await node.request_async("set", "key", "value")
     beating.cancel()
-    assert len(gaps) > 50  # while it started and stopped
+    assert len(gaps) > 50  # the loop ran while the node started and stopped
     assert sum(gap > 0.1 for gap in gaps) <= 2
 
 
@@ -204,7 +204,7 @@ async def test_a_lifespan_is_the_life_of_the_node(make: Callable[..., RaftNode])
     node = make()
     with pytest.raises(Broken):
         async with node.lifespan(object()) as state:
-            assert state is None  # a mapping would be the application's
+            assert state is None  # a mapping would become the application's state
             assert await node.request_async("incr", "n") == 1
             raise Broken
     assert not node.engine.running
@@ -231,7 +231,7 @@ async def test_the_end_comes_also_when_the_body_raises_or_is_cancelled(
     await entered.wait()
     running.cancel()
     await asyncio.sleep(0)
-    running.cancel()  # whoever is in a hurry
+    running.cancel()  # an impatient caller cancels twice
     with pytest.raises(asyncio.CancelledError):
         await running
     assert not node.engine.running
@@ -246,7 +246,7 @@ async def test_a_start_may_be_cancelled(make: Callable[..., RaftNode], turns: in
         async with node:
             pytest.fail("there is no second node")
 
-    node.settings.ensemble = {"2": f"127.0.0.1:{free_port()}"}  # which never comes
+    node.settings.ensemble = {"2": f"127.0.0.1:{free_port()}"}  # which never starts
     running = asyncio.create_task(body())
     for _ in range(turns):
         await asyncio.sleep(0.001)
@@ -301,7 +301,7 @@ with Node(me, nodes[me], nodes, folder=folder, machines=[Counter]) as node:
 
 
 def test_a_node_that_is_ready_takes_commands_of_the_program(tmp_path: Path) -> None:
-    """Also right after the first start of a cluster, whose nodes come one after the other."""
+    """This holds right after a cluster's first start too, when its nodes come up one by one."""
     addrs = [f"127.0.0.1:{free_port()}" for _ in "123"]
     running = [
         subprocess.Popen(

@@ -1,4 +1,4 @@
-"""Every example runs on three nodes, does its work, and goes on when the leader is killed."""
+"""Every example runs on three nodes, does its work, and survives when the leader is killed."""
 
 from __future__ import annotations
 
@@ -201,7 +201,7 @@ def test_ping_monitor_votes_and_decides(tmp_path: Path, ended: list[Cluster], si
     assert f"target 127.0.0.1:{site.port} is DOWN" not in heir.text()
 
 
-# What a web server's node is told stands in a variable: the flags are the server's own.
+# The node's flags go into an environment variable, because the web server owns the command line.
 WITH_VARIABLE = """
 import os, sys
 at = sys.argv.index("-i")
@@ -211,7 +211,7 @@ os.execv(sys.argv[1], sys.argv[1:at])
 
 
 def started_in_web_servers(tmp_path: Path, *server: str) -> tuple[Cluster, list[str]]:
-    """Three nodes inside web servers, and the addresses of these."""
+    """Start three nodes inside web servers. Returns the cluster and the servers' addresses."""
     made = Cluster(tmp_path, 3)
     sites = [f"127.0.0.1:{free_port()}" for _ in made.nodes]
     for node, site in zip(made.nodes, sites, strict=True):
@@ -254,7 +254,7 @@ def test_orders_are_shipped_by_whoever_leads(tmp_path: Path, ended: list[Cluster
     shipped = "".join(node.text() for node in cluster.nodes)
     assert (shipped.count("ships a"), shipped.count("ships b")) == (1, 1)
     leader = cluster.leader()
-    leader.stop()  # uvicorn ends with the signal that it got
+    leader.stop()  # uvicorn exits with the signal that it received
     assert "] stopped\n" in leader.text()
 
 

@@ -1,4 +1,4 @@
-"""How a program ends whose node had to stop: with a status and a reason, however it was started."""
+"""If its node has to stop, a program exits with a status and a reason, however it was started."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ REASON = "out of memory in handler 'boom'"
 
 
 def end_of(folder: Path, way: str, port: int = 0) -> tuple[int, str, str]:
-    """Exit status, standard output and standard error of the program that ends so."""
+    """Run the program with the ending `way`. Returns its exit status, stdout and stderr."""
     text = PROGRAM.replace("{port}", str(port or free_port())) + way
     done = subprocess.run(
         [sys.executable, "-c", text], cwd=folder, capture_output=True, text=True, timeout=60

@@ -1,6 +1,7 @@
-"""Every kind of fault once on three real nodes under load; what clients saw must be linearizable.
+"""Runs each kind of fault once on three real nodes under load, and checks linearizability.
 
-The short form of `python -m tests.process.hunt`, which draws faults at random for as long as asked.
+This is the short form of `python -m tests.process.hunt`, which picks random faults for as long as
+you ask.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from tests.samples import THINK_SECONDS, without
 SEED = 20261123
 STALL_SECONDS = (0.8, 1.2)
 LOG_MAX = "300"  # so that snapshots happen all the time
-ALIKE = {  # the others do the same to the other role, or to this node among others
+ALIKE = {  # other faults do the same to the other role, or to several nodes at once
     "kill_follower",
     "kill_leaders_consensus",
     "kill_followers_consensus",
@@ -32,7 +33,7 @@ ALIKE = {  # the others do the same to the other role, or to this node among oth
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Three nodes that take one fault after the other, so each meets what the last one left."""
+    """Three nodes shared by all faults, so each fault starts from what the last one left."""
     made = Cluster(tmp_path_factory.mktemp("faults"), 3)
     try:
         yield made.start("--log-max", LOG_MAX)

@@ -1,4 +1,4 @@
-"""What a program or a person may do to a node on the first day, and is told then."""
+"""What a new user or program may do to a node, and the messages that they get."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Maker = Callable[..., RaftNode]
 
 @pytest.fixture
 def make(tmp_path: Path) -> Iterator[Maker]:
-    """Make nodes that are stopped with the test."""
+    """A factory for nodes that are stopped when the test ends."""
     made: list[RaftNode] = []
 
     def new(kind: type[RaftNode] = RaftNode, nid: str = "1", **settings: object) -> RaftNode:
@@ -40,7 +40,7 @@ def make(tmp_path: Path) -> Iterator[Maker]:
 
 
 def run(*words: str, cwd: Path) -> subprocess.CompletedProcess[str]:
-    """Run the command to its end."""
+    """Run the command to completion."""
     return subprocess.run(
         [sys.executable, "-m", "pyraft_fast", *words],
         cwd=cwd, env={**os.environ, "PYTHONPATH": str(ROOT)},
@@ -82,7 +82,7 @@ def test_who_joins_after_a_refused_start_does_not_wait(make: Maker) -> None:
 
 
 class Asked(RaftNode):
-    """With a callback that nobody would await."""
+    """A node with a coroutine callback, which would never be awaited."""
 
     async def on_start(self) -> None:  # type: ignore[override]
         self.begun = True
@@ -128,7 +128,7 @@ def test_a_member_list_of_the_node_alone_is_said(
 def test_a_listed_node_of_another_cluster_is_said(
     make: Maker, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Each was started alone first; a list of members does not bring them together then."""
+    """Two nodes that each started alone do not merge when one later lists the other."""
     one = make()
     two = make(nid="2", folder=str(tmp_path / "two"))
     one.start()
@@ -340,7 +340,7 @@ def test_a_process_that_the_program_forked_holds_nothing_of_the_node(
 def test_a_node_that_is_stopped_as_soon_as_it_starts_is_stopped(
     make: Maker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As by a signal, before there is a thread to stop."""
+    """A signal can do this before there is a thread to stop."""
     node = make()
     clean = startup.clean_folder
 

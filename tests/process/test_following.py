@@ -1,4 +1,4 @@
-"""The feed of changes on three real nodes: the same on each, also across kill -9 of a node."""
+"""The change feed is the same on three real nodes, even when one of them is killed."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def three(tmp_path: Path) -> Iterator[Cluster]:
 
 
 def feed(node: Node) -> list[list[Any]]:
-    """What a node's program has written; a line may be cut by kill -9."""
+    """The feed that a node's program has written. kill -9 may truncate a line."""
     path = node.folder.with_name(node.folder.name + ".feed")
     return [json.loads(line) for line in path.read_text().splitlines()]
 
@@ -86,9 +86,9 @@ def write(three: Cluster, dice: random.Random, count: int) -> None:
 
 
 def settled(three: Cluster, amount: int) -> bool:
-    """Whether all have told of the last write, which sets an item and then counts itself.
+    """Whether every feed has the last write, which sets an item and then increments a counter.
 
-    To a node that got its data from others it may be a part of the whole state.
+    A node that got its data from other nodes may report that write as part of the whole state.
     """
     for node in three.nodes:
         *_, (_, *before), (_, field, _, value) = feed(node)

@@ -1,4 +1,4 @@
-"""Commands of your own, on three real nodes: what docs/handlers.md and pyraft promise."""
+"""Custom commands on three real nodes behave as docs/handlers.md and pyraft promise."""
 
 from __future__ import annotations
 
@@ -154,7 +154,7 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @pytest.fixture
 def fresh(tmp_path: Path) -> Iterator[Cluster]:
-    """Three nodes for a test that ends some of them."""
+    """Three nodes for a test that stops some of them."""
     made = Cluster(tmp_path, 3, program(tmp_path))
     try:
         yield made.start()
@@ -174,19 +174,19 @@ def error_of(node: Node, *words: object) -> str:
 
 
 def whole(node: Node) -> dict[str, object]:
-    """A node's data, as current as its cluster's."""
+    """All of a node's data, up to date with its cluster."""
     return json.loads(str(ask(node, "whole")))
 
 
 def alike(cluster: Cluster) -> dict[str, object]:
-    """The data of all nodes, which is the same."""
+    """Assert that all nodes have the same data, and return the data."""
     first, *others = [whole(node) for node in cluster.running()]
     assert all(other == first for other in others)
     return first
 
 
 def wire(port: int, command: bytes, proto: int = 2) -> bytes:
-    """The bytes that answer one inline command, or all there are when the node closes."""
+    """The raw reply to one inline command, or all bytes received before the node disconnects."""
     end = b"$5\r\n~end~\r\n"
     with socket.create_connection(("127.0.0.1", port), timeout=6) as sock:
         sock.sendall(b"HELLO %d\r\nECHO ~go~\r\n" % proto)
@@ -283,7 +283,7 @@ def test_deadlines_from_handlers(shared: Cluster) -> None:
     assert ask(follower, "ttl", "kept") == -1
     for node in shared.nodes:
         assert ask(node, "leased", "long") == 1
-        assert ask(node, "leased", "over") in (0, 1)  # hidden now, gone with the next entry
+        assert ask(node, "leased", "over") in (0, 1)  # hidden now, removed by the next entry
         assert ask(node, "get", "over") is None
     eventually(lambda: all(ask(n, "exists", "short") == 0 for n in shared.nodes), 5)
     for node in shared.nodes:
@@ -437,7 +437,7 @@ def test_what_one_node_lacks_is_refused_by_its_name_until_it_has_it(fresh: Clust
             ask(node, "learn", "rare")
     asked = fresh.leader()
     refusal = f"'rare' was not executed: node {without.nid} does not have it"
-    eventually(lambda: refusal in error_of(asked, "rare", "key"))  # the others tell of theirs
+    eventually(lambda: refusal in error_of(asked, "rare", "key"))  # once the others report theirs
     assert ask(asked, "exists", "key") == 0
     ask(without, "learn", "rare")
     assert eventually(lambda: ask(without, "rare", "key"))
@@ -447,6 +447,6 @@ def test_what_one_node_lacks_is_refused_by_its_name_until_it_has_it(fresh: Clust
 
 
 def test_math_of_floats_is_exact_over_the_log(shared: Cluster) -> None:
-    """A float goes to every node bit by bit."""
+    """A float reaches every node bit for bit."""
     ask(shared.leader(), "put", "pi", repr(math.pi))
     assert all(whole(node)["pi"] == math.pi for node in shared.nodes)

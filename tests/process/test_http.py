@@ -1,4 +1,4 @@
-"""`--http` on real nodes: what probes say, who may look, and that nobody is held up."""
+"""`--http` on real nodes: probe results, access control, and that idle connections do no harm."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ raft.make_default_node().run()
 def ask(
     port: int, path: str, host: str = "localhost", method: str = "GET", **headers: str
 ) -> tuple[int, str, dict[str, str]]:
-    """One request: status, text and headers."""
+    """Make one request, and return its status, body and headers."""
     line = http.client.HTTPConnection(LOOPBACK, port, timeout=SECONDS)
     try:
         line.request(method, path, headers={"Host": host, **headers})
@@ -44,7 +44,7 @@ def ask(
 
 @pytest.fixture
 def web(node: Node) -> Iterator[tuple[Node, int]]:
-    """A node with its page."""
+    """A running node and its HTTP port."""
     port = free_port()
     node.start("--http", f":{port}")
     eventually(lambda: ask(port, "/readyz")[0] == 200, what=lambda: f"ready\n{node.text()}")
@@ -57,7 +57,7 @@ def test_a_node_shows_itself(web: tuple[Node, int]) -> None:
         client.set("a-secret-key", "a-secret-value")
         client.get("a-secret-key")
     assert ask(port, "/livez")[:2] == (200, "ok\n")
-    eventually(lambda: ask(port, "/leader")[:2] == (200, "ok\n"))  # it shows a little later
+    eventually(lambda: ask(port, "/leader")[:2] == (200, "ok\n"))  # it lags a little
     eventually(lambda: json.loads(ask(port, "/status.json")[1])["keys"] == 1)  # 0.1 s old at most
     status, text, headers = ask(port, "/status.json")
     assert status == 200
@@ -79,7 +79,7 @@ def test_requests_that_are_not_meant_are_refused(web: tuple[Node, int]) -> None:
     _, port = web
     assert ask(port, "/nothing")[0] == 404
     assert ask(port, "/metrics", method="POST")[0] == 405
-    assert ask(port, "/metrics", host="evil.example")[0] == 403  # a name that leads here
+    assert ask(port, "/metrics", host="evil.example")[0] == 403  # DNS rebinding
     assert ask(port, "/metrics", Cookie="x" * 20_000)[0] == 400
 
 
@@ -116,7 +116,7 @@ def test_a_busy_node_says_so(nodes: Callable[..., Node], tmp_path: Path) -> None
 
 
 def test_a_cut_off_node_is_not_ready(tmp_path: Path) -> None:
-    """Two of three are gone: the third lives, but can serve nobody."""
+    """With two of three nodes gone, the third is alive but cannot serve."""
     ports = [free_port() for _ in range(3)]
     made = Cluster(tmp_path, 3)
     try:
@@ -159,7 +159,7 @@ def test_others_need_the_password_but_probes_do_not(node: Node) -> None:
 
 
 def test_a_starting_node_shows_strangers_nothing(nodes: Callable[..., Node]) -> None:
-    """Neither after a restart, nor as a new member that cannot reach its cluster."""
+    """This holds after a restart, and for a new member that cannot reach its cluster."""
     port, other = free_port(), free_port()
     node = nodes("1", program=("-c", AS_IF_PUBLIC)).start("--http", f":{port}")
     eventually(lambda: ask(port, "/metrics")[0] == 200)

@@ -1,4 +1,4 @@
-"""The manifests of examples/kubernetes: right for Kubernetes, and rehearsed with pods that move."""
+"""Validates the manifests in examples/kubernetes, and runs them on simulated pods that move."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ OLDEST, NEWEST = "1.27", "1.34"
 
 
 def documents() -> list[dict[str, Any]]:
-    """What `kubectl apply -k` sends, but for the secrets."""
+    """What `kubectl apply -k` sends, except for the secrets."""
     listed = yaml.safe_load((FOLDER / "kustomization.yaml").read_text())["resources"]
     assert {*listed, "kustomization.yaml"} == {path.name for path in FOLDER.glob("*.yaml")}
     return [one for name in listed for one in yaml.safe_load_all((FOLDER / name).read_text())]
@@ -40,7 +40,7 @@ def test_kubernetes_takes_the_manifests(version: str) -> None:
 
 
 def test_what_the_manifests_name_exists() -> None:
-    """No schema looks at names that have to be the same in two places."""
+    """Schemas do not check that a name is the same in two places."""
     found = {(one["kind"], one["metadata"]["name"]): one for one in documents()}
     spec = stateful_set()["spec"]
     labels = spec["template"]["metadata"]["labels"]
@@ -59,7 +59,7 @@ def test_what_the_manifests_name_exists() -> None:
 
 
 class Clients:
-    """Write through any pod that answers, as the service for clients leads them."""
+    """Writes through any pod that answers, as clients of the Kubernetes service would."""
 
     def __init__(self, pods: Pods) -> None:
         self.pods = pods
@@ -115,20 +115,20 @@ def test_pods_that_move_stay_one_cluster(pods: Pods) -> None:
     clients = Clients(pods)
     try:
         eventually(lambda: len(clients.done) > 20)
-        for ordinal in (2, 1, 0):  # a new image: one after the other, the last one first
+        for ordinal in (2, 1, 0):  # a rolling update, last pod first
             assert pods.pods[ordinal].stop() == 0
             pods.end(ordinal)
             before = len(clients.done)
             eventually(lambda before=before: len(clients.done) > before + 10, what="two serve on")
             pods.start(ordinal, 20 + ordinal)
             all_ready()
-        for ordinal in range(3):  # the power is gone, and all addresses are others'
+        for ordinal in range(3):  # a power cut, after which the pods swap addresses
             pods.pods[ordinal].kill()
             pods.end(ordinal)
         for ordinal in range(3):
             pods.start(ordinal, 20 + (ordinal + 1) % 3)
         all_ready()
-        pods.pods[1].kill()  # with its volume
+        pods.pods[1].kill()  # this pod loses its volume too
         folder = pods.pods[1].folder
         pods.end(1)
         shutil.rmtree(folder)

@@ -1,6 +1,6 @@
-"""Tasks that only the leader runs: one at a time, whatever becomes of nodes and their leadership.
+"""Leader tasks run on one node at a time, whatever happens to nodes and to leadership.
 
-Each node writes down when its task runs, by the clock of this machine, in one file for all.
+All nodes record when their tasks run in one shared file, using this machine's clock.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ class Line(NamedTuple):
 
 
 class Diary:
-    """What the tasks wrote."""
+    """The records that the tasks wrote."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -84,11 +84,11 @@ class Diary:
         ]
 
     def token(self) -> int:
-        """Of the newest task."""
+        """The token of the newest task."""
         return max((line.token for line in self.lines()), default=0)
 
     def await_newer(self, token: int) -> int:
-        """Until both tasks run with a newer token, which is returned."""
+        """Wait until both tasks run with a newer token, and return it."""
 
         def kinds() -> set[str]:
             return {line.kind for line in self.lines() if line.token > token}
@@ -97,7 +97,7 @@ class Diary:
         return self.token()
 
     def check(self) -> None:
-        """No two nodes ran the tasks at once, and each token is of one node."""
+        """Assert that no two nodes ran the tasks at once, and that no two shared a token."""
         intervals: dict[int, tuple[float, float]] = {}
         nodes: dict[int, set[str]] = {}
         for line in self.lines():
@@ -125,23 +125,23 @@ def three_with_tasks(folder: Path) -> Iterator[tuple[Cluster, Diary]]:
 
 
 def killed(leader: Node, others_begin: Callable[[], object]) -> None:
-    """Nobody gives its lease back."""
+    """The leader dies without releasing its lease."""
     leader.kill()
 
 
 def stopped(leader: Node, others_begin: Callable[[], object]) -> None:
-    """In order, which takes no longer than its tasks."""
+    """The leader stops cleanly, which takes no longer than its tasks need."""
     assert leader.stop() == 0
 
 
 def deposed(leader: Node, others_begin: Callable[[], object]) -> None:
-    """It goes on as a follower."""
+    """The leader hands over and keeps running as a follower."""
     with leader.client() as client:
         client.execute_command("RAFT", "TRANSFER")
 
 
 def cut_off(leader: Node, others_begin: Callable[[], object]) -> None:
-    """Its program goes on, and hears nothing of the cluster until others have begun."""
+    """The leader's program keeps running, but hears nothing until the tasks start elsewhere."""
     child = leader.consensus_pid()
     os.kill(child, signal.SIGSTOP)
     try:
@@ -175,7 +175,7 @@ def test_the_tasks_of_two_nodes_never_run_at_once(tmp_path: Path) -> None:
 
 
 def test_a_leader_that_stood_still_ends_its_tasks_and_its_token_is_refused(tmp_path: Path) -> None:
-    """Nobody can end what the kernel has stopped, so others begin meanwhile."""
+    """A paused process cannot end its tasks, so another node starts them in the meantime."""
     with three_with_tasks(tmp_path) as (three, diary):
         token = diary.await_newer(0)
         leader = three.leader()

@@ -1,4 +1,4 @@
-"""Leaders that end, move or are cut off, and followers that fell far behind."""
+"""Leaders that stop, hand over or are cut off, and followers that have fallen far behind."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ NO_MAJORITY = ("ClusterDownError:", "TryAgainError:", "UNCERTAIN")
 
 @pytest.fixture
 def patient(tmp_path: Path) -> Iterator[Cluster]:
-    """Three nodes that serve, and call no election after a moment of silence."""
+    """Three running nodes that do not call an election after a brief silence."""
     with cluster(tmp_path, 3, *PATIENT) as three:
         yield three
 
 
 class Writer(threading.Thread):
-    """A client that writes one key after another to one node, and remembers what it was told."""
+    """A client that writes one key after another to one node, and records the replies."""
 
     def __init__(self, node: Node, name: str) -> None:
         super().__init__(daemon=True)
@@ -62,13 +62,13 @@ class Load:
         self.writers = [Writer(node, f"{node.nid}-{n}") for node in nodes for n in range(each)]
 
     def goes_on(self, count: int, what: Callable[[], str]) -> None:
-        """Await `count` more acknowledged writes of every writer."""
+        """Wait until every writer has had `count` more writes acknowledged."""
         marks = [len(writer.acknowledged) + count for writer in self.writers]
         for writer, mark in zip(self.writers, marks, strict=True):
             eventually(lambda w=writer, m=mark: len(w.acknowledged) >= m, what=what)
 
     def stop(self) -> list[str]:
-        """End the load; returns every error that a writer met."""
+        """Stop the writers, and return all errors that they got."""
         for writer in self.writers:
             writer.over.set()
         for writer in self.writers:
@@ -132,7 +132,7 @@ def test_transfer_moves_leadership_to_who_is_named(three: Cluster) -> None:
     eventually(lambda: follower.role() == "leader", what=three.tails)
     assert three.leader() is follower
     load.goes_on(20, three.tails)
-    # Any node passes the wish on, and without a name the most up to date gets it
+    # Any node forwards the request. Without a target, the most up-to-date node takes over.
     with leader.client() as client:
         assert client.execute_command("raft", "transfer")
         eventually(lambda: follower.role() == "follower", what=three.tails)
@@ -159,12 +159,12 @@ def test_a_node_without_a_majority_says_so_in_time_and_recovers(three: Cluster, 
             try:
                 said = repr(client.execute_command(*words))
             except (redis.exceptions.ClusterDownError, redis.exceptions.TryAgainError) as error:
-                said = f"{type(error).__name__}: {error}"  # redis-py drops their code words
+                said = f"{type(error).__name__}: {error}"  # redis-py drops their error codes
             except redis.RedisError as error:
                 said = str(error)
         answers[words[0]] = (time.monotonic() - began, said)
 
-    for _ in range(2 if role == "leader" else 1):  # at once, and when it knows that it is alone
+    for _ in range(2 if role == "leader" else 1):  # at once, and after it notices it is alone
         asked = [("set", "during", "2"), ("get", "before"), ("ping",), ("info", "raft")]
         threads = [threading.Thread(target=ask, args=words) for words in asked]
         for thread in threads:
@@ -197,7 +197,7 @@ def test_a_value_larger_than_the_ring_reaches_every_node(patient: Cluster) -> No
     leader = patient.leader()
     terms = {node.info()["raft_term"] for node in patient.nodes}
     with patient.follower().client(decode_responses=False, socket_timeout=30) as client:
-        eventually(lambda: client.set("large", value))  # it may take long where others work
+        eventually(lambda: client.set("large", value))  # may be slow on a busy machine
     for node in patient.nodes:
         with node.client(decode_responses=False, socket_timeout=30) as client:
             assert hashlib.sha256(client.get("large")).hexdigest() == wanted
@@ -208,7 +208,7 @@ def test_a_value_larger_than_the_ring_reaches_every_node(patient: Cluster) -> No
 
 
 def test_a_stopped_follower_slows_nobody_and_costs_a_bounded_window(patient: Cluster) -> None:
-    """All that is acknowledged meanwhile is several times what is sent ahead to the stopped one."""
+    """The leader acknowledges several times as much as it sends ahead to the paused follower."""
     leader, follower = patient.leader(), patient.follower()
     count, value = 5 * INFLIGHT_BYTES_MAX // MIB, "v" * MIB
 
@@ -220,7 +220,7 @@ def test_a_stopped_follower_slows_nobody_and_costs_a_bounded_window(patient: Clu
     with stopped(follower.pid, follower.consensus_pid()), leader.client() as client:
         for number in range(count):
             assert client.set(f"key{number % 10}", value)
-        # What the leader knows of its peers is told once a second, so it may not be there yet.
+        # The leader reports on its peers once a second, so the figure may not be there yet.
         eventually(lambda: int(peer().get("lag", 0)) >= count, what=patient.tails)
         assert int(peer()["inflight_bytes"]) < INFLIGHT_BYTES_MAX + APPEND_BYTES_MAX + KIB
         assert int(peer()["queued_bytes"]) < INFLIGHT_BYTES_MAX + 2 * APPEND_BYTES_MAX
@@ -256,7 +256,7 @@ def test_a_follower_that_fell_behind_the_log_gets_a_snapshot(tmp_path: Path) -> 
             assert client.lrange("list", 0, -1) == ["a", "b", "c"]
             assert 0 < client.ttl("expires") <= 1000
         assert "snapshot" in absent.text(), absent.text()
-        # What it got is its own now
+        # The data that it received must survive a restart.
         assert absent.stop() == 0
         absent.start()
         eventually(lambda: absent.client().dbsize() == wanted, what=three.tails)

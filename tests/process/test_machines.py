@@ -1,4 +1,4 @@
-"""Typed machines on three real nodes, asked by Redis clients and by the program itself."""
+"""Typed machines on three real nodes, called by Redis clients and by the program itself."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Flags and addresses of nodes, and members that come, go, move and come back."""
+"""Node flags and addresses, and members that join, leave, move and return."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.process.cluster import Cluster, Node, connect, eventually, free_port
 
 @pytest.fixture
 def handlers_kept() -> Iterator[None]:
-    """parse_default_args sets up logging; leave it as it was."""
+    """Undo the logging setup that parse_default_args does."""
     logger = logging.getLogger("pyraft_fast")
     before, level = list(logger.handlers), logger.level
     yield
@@ -88,7 +88,7 @@ def test_host_name_as_id(nodes: Callable[..., Node]) -> None:
 def test_port_only(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """The machine may get another address, and its node keeps its files."""
+    """The node keeps its files even if the machine gets a new address."""
 
     def parse(*flags: str) -> argparse.Namespace:
         return raft.parse_default_args(argparse.ArgumentParser(), ["--dir", str(tmp_path), *flags])
@@ -129,7 +129,7 @@ REMOVED = "this node was removed from the cluster"
 
 
 def members(node: Node) -> dict[str, str]:
-    """Addresses of the others, as a node knows them."""
+    """The peers' addresses, according to this node."""
     with node.client() as client:
         known = json.loads(client.execute_command("raft", "info"))
     return {nid: peer["addr"] for nid, peer in known["peers"].items()}
@@ -140,13 +140,13 @@ def others_of(cluster: Cluster, node: Node) -> list[Node]:
 
 
 def moved(cluster: Cluster, node: Node) -> str:
-    """Give a stopped node another port; returns its old address."""
+    """Give a stopped node a new port, and return its old address."""
     old, node.port = node.addr, free_port()
     return old
 
 
 def test_a_member_that_restarts_elsewhere_is_known_there(three: Cluster) -> None:
-    """With its files it needs no flag: it is the same node."""
+    """Its files identify it as the same node, so it needs no flag."""
     node = three.follower()
     assert node.stop() == 0
     with three.leader().client() as client:
@@ -236,7 +236,7 @@ def test_a_node_that_waits_is_let_in_by_add_node(nodes: Callable[..., Node]) -> 
         client.set("key", "value")
         with pytest.raises(redis.ResponseError, match="does not answer"):
             client.execute_command("add_node", "2", waiting.addr)
-        waiting.start("-e", f"127.0.0.1:{free_port()}")  # nobody there
+        waiting.start("-e", f"127.0.0.1:{free_port()}")  # nothing listens there
         eventually(waiting.answers, what=waiting.text)
         with pytest.raises(redis.ResponseError, match="is 2, not 3"):
             client.execute_command("add_node", "3", waiting.addr)

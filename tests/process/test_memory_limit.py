@@ -1,4 +1,4 @@
-"""Three nodes with little memory: they stay below their limit, and hold the same keys."""
+"""Three nodes with little memory stay below their limit and hold the same keys."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.process.cluster import PATIENT, Cluster, Node, cluster, eventually
 from tests.process.released import released
 
 VALUE = "v" * 1000
-ROOM = 24 * MIB  # for data, beside what a node has without any
+ROOM = 24 * MIB  # for data, on top of what an empty node uses
 
 
 @pytest.fixture
@@ -25,7 +25,7 @@ def three(tmp_path: Path) -> Iterator[Cluster]:
 
 
 def limit(made: Cluster, room: int, policy: str) -> int:
-    """Leave so much memory for data on each node; returns the limit."""
+    """Set maxmemory so that each node has `room` bytes for data, and return the limit."""
     most = room + max(int(node.info("memory")["used_memory"]) for node in made.running())
     for node in made.running():
         with node.client() as client:
@@ -40,7 +40,7 @@ def share(node: Node, most: int) -> float:
 
 
 class Writer(threading.Thread):
-    """Sets new keys at any node that answers, and looks at the memory meanwhile."""
+    """Sets new keys on any node that answers, and tracks memory use."""
 
     def __init__(self, made: Cluster, most: int) -> None:
         super().__init__()
@@ -127,7 +127,7 @@ def test_a_limit_below_what_is_used(three: Cluster) -> None:
         eventually(equal(three))
 
 
-@pytest.mark.timeout(600)  # it may have to be built first
+@pytest.mark.timeout(600)  # the release may have to be built first
 def test_a_node_of_the_last_release_removes_the_same_keys(tmp_path: Path) -> None:
     made = Cluster(tmp_path, 3)
     first, second, old = made.nodes
@@ -135,7 +135,7 @@ def test_a_node_of_the_last_release_removes_the_same_keys(tmp_path: Path) -> Non
         node.env = released()
     try:
         made.start(*PATIENT)
-        for node in (first, second):  # a cluster of today's nodes would not take an old one in
+        for node in (first, second):  # a cluster of current nodes would not admit an old one
             assert node.stop() == 0, node.text()
             node.env = {}
             node.start()

@@ -32,7 +32,7 @@ Maker = Callable[..., RaftNode]
 
 
 def port_with_room() -> int:
-    """A port with two free ports behind it."""
+    """A port P such that P to P + 2 are all free."""
     while True:
         port = free_port()
         with socket.socket() as probe:
@@ -45,7 +45,7 @@ def port_with_room() -> int:
 
 @pytest.fixture
 def make(tmp_path: Path) -> Iterator[Maker]:
-    """Make nodes that are stopped with the test."""
+    """A factory for nodes that are stopped when the test ends."""
     made: list[RaftNode] = []
 
     def new(
@@ -83,7 +83,7 @@ def led(node: RaftNode) -> RaftNode:
     return node
 
 
-# Life
+# Lifecycle
 
 
 def test_start_and_shutdown_may_be_repeated_and_a_node_starts_again(make: Maker) -> None:
@@ -288,7 +288,7 @@ def test_callbacks_of_the_table_see_the_changed_state(make: Maker) -> None:
 
 
 class Telling(RaftNode):
-    """A subclass with callbacks of its own; one of them raises."""
+    """A subclass that overrides callbacks. One of them raises."""
 
     def on_start(self) -> None:
         self.told = ["start"]
@@ -444,11 +444,11 @@ def test_load_refuses_what_is_no_snapshot(make: Maker, tmp_path: Path) -> None:
             make("1").load(name)
 
 
-# Further workers
+# Additional workers
 
 
 class LineIo(base_io):
-    """Words on a line, and answers in capitals."""
+    """A line protocol that reads words and replies in upper case."""
 
     def decode(self, msg: bytes) -> tuple[object, bytes]:
         line, end, rest = msg.partition(b"\n")

@@ -1,4 +1,4 @@
-"""Starting, stopping and killing one node, as a person at a terminal meets it."""
+"""Starting, stopping and killing one node, as a user at a terminal would."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.process.cluster import ROOT, WAIT_SECONDS, Node, alive, eventually, f
 
 
 def run(*words: str, cwd: Path, seconds: float = WAIT_SECONDS) -> subprocess.CompletedProcess[str]:
-    """Run a program of the package to its end."""
+    """Run one of the package's programs to completion."""
     return subprocess.run(
         [sys.executable, *words],
         cwd=cwd,
@@ -95,7 +95,7 @@ def test_a_signal_ends_the_node_with_status_0_and_no_traceback(node: Node, numbe
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_during_start_ends_the_node_with_status_0(node: Node, number: int) -> None:
-    """The consensus process has begun; the node does not serve yet, or only just."""
+    """The consensus process has started, and the node is about to serve or has just begun."""
     node.start()
     child = eventually(node.consensus_pid)
     assert node.stop(number) == 0
@@ -105,7 +105,7 @@ def test_a_signal_during_start_ends_the_node_with_status_0(node: Node, number: i
 
 
 def test_a_signal_that_another_thread_took_ends_the_node_too(node: Node) -> None:
-    """The waiting thread sleeps on then: only what it looks at by itself wakes it."""
+    """Such a signal does not wake the waiting thread, which has to check for it by itself."""
     node.start()
     eventually(node.answers)
     threads = [int(name) for name in os.listdir(f"/proc/{node.pid}/task")]
@@ -199,9 +199,9 @@ def test_killed_serving_process_takes_the_consensus_process_and_frees_both_ports
     eventually(lambda: not alive(child), here(1), "consensus process gone within 1 s")
     assert node.process is not None
     node.process.wait(WAIT_SECONDS)
-    # Its main thread gone, a process may have its disk thread, and its sockets, a moment more.
+    # The disk thread, and with it the sockets, may briefly outlive the main thread.
     eventually(lambda: can_bind(node.port) and can_bind(node.port + 1), what="both ports free")
-    # Locks of tests that run beside this one come and go.
+    # Tests that run in parallel create and remove locks there.
     eventually(lambda: set(os.listdir("/dev/shm")) <= shared, what="nothing stays in /dev/shm")
 
 
@@ -214,12 +214,12 @@ def test_nothing_is_left_when_both_processes_are_killed(node: Node) -> None:
     os.kill(node.pid, signal.SIGKILL)
     os.kill(child, signal.SIGKILL)
     eventually(lambda: not alive(child) and not alive(node.pid))
-    # Locks of tests that run beside this one come and go.
+    # Tests that run in parallel create and remove locks there.
     eventually(lambda: set(os.listdir("/dev/shm")) <= shared, what="nothing stays in /dev/shm")
 
 
 class Writer(threading.Thread):
-    """Writes numbered keys and keeps what each answer was."""
+    """Writes numbered keys and records each reply."""
 
     def __init__(self, node: Node, name: str) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""Members without a vote: they have all data and serve clients, and nobody waits for them."""
+"""Observers have no vote. They hold all data and serve clients, but no commit waits for them."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def test_an_observer_serves_and_counts_in_no_majority(
         assert leader.get("key") == "by the observer"
         for number in range(50):
             leader.set("key", number)
-            assert client.get("key") == str(number)  # linearizable, there too
+            assert client.get("key") == str(number)  # linearizable on an observer too
         client.execute_command("client consistency lease")
         assert client.get("key") == "49"
         assert leader.execute_command("wait", 1, 100) == 1  # of three voters
@@ -38,7 +38,7 @@ def test_an_observer_serves_and_counts_in_no_majority(
     one.kill()
     with three.leader().client() as client:
         assert client.set("key", "two of three")
-    other.kill()  # one voter and the observer are no majority
+    other.kill()  # one voter and the observer are not a majority
     survivor = three.running()[0]
     eventually(lambda: survivor.role() != "leader" and observer.role() == "observer")
     with observer.client() as client, pytest.raises(redis.RedisError):
@@ -55,14 +55,14 @@ def test_an_observer_serves_and_counts_in_no_majority(
 def test_a_node_is_added_as_observer_and_gets_its_vote_by_hand(
     three: Cluster, nodes: Callable[..., Node]
 ) -> None:
-    """It was started as any other, and the operator says what it becomes."""
-    fourth = nodes("4").start("-e", f"x/127.0.0.1:{nodes('x').port}")  # nobody is there
+    """The node starts like any other, and the operator chooses its role."""
+    fourth = nodes("4").start("-e", f"x/127.0.0.1:{nodes('x').port}")  # nothing listens there
     follower = three.follower()
     with follower.client() as client:
         eventually(fourth.answers)
         assert client.execute_command("raft node add", "4", fourth.addr, "observer")
         eventually(lambda: fourth.role() == "observer", what=fourth.text)
-        eventually(lambda: client.execute_command("raft node promote", "4"))  # it catches up
+        eventually(lambda: client.execute_command("raft node promote", "4"))  # once caught up
         eventually(lambda: fourth.role() == "follower")
         assert three.leader().info()["raft_voters"] == "1,2,3,4"
         assert client.execute_command("raft node demote", "4")

@@ -10,7 +10,7 @@ EVENTS = "notify-keyspace-events"
 def test_subscribers_and_event_settings_belong_to_the_cluster(three):
     leader = three.leader()
     first, second = (node for node in three.running() if node is not leader)
-    many = [f"{number:0100}" for number in range(1500)]  # more than one note holds
+    many = [f"{number:0100}" for number in range(1500)]  # more than fits in one note
     with ExitStack() as stack:
         clients = [stack.enter_context(node.client()) for node in (leader, first, second)]
         for client in clients:

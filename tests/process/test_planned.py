@@ -1,6 +1,7 @@
-"""What is planned is no accident: nobody is left in doubt whether a command took effect.
+"""Planned events never leave a client unsure whether its command took effect.
 
-Stopping a node in every way, stopping all, handing over, removing a member, each under load.
+The tests stop a node in every way, stop all nodes, transfer leadership and remove a member, each
+under load.
 """
 
 from __future__ import annotations
@@ -19,14 +20,14 @@ from pyraft_fast.node import RaftNode
 from tests.process.cluster import WAIT_SECONDS, Cluster, Node, eventually, free_port
 from tests.samples import THINK_SECONDS, sample
 
-COUNTERS = 8  # clients of each node, each with a counter of its own
-CLEAR = (redis.exceptions.TryAgainError, redis.exceptions.ClusterDownError)  # it did not happen
-NOT_SENT = "connecting to"  # of an error: there was no connection to send anything on
-END = 200  # a client that is refused so often has understood
+COUNTERS = 8  # clients per node, each with its own counter
+CLEAR = (redis.exceptions.TryAgainError, redis.exceptions.ClusterDownError)  # it had no effect
+NOT_SENT = "connecting to"  # in an error: the command was never sent
+END = 200  # a client gives up after this many refusals
 
 
 class Counter(threading.Thread):
-    """Counts at one node and remembers what it was told, until it is refused for good."""
+    """Increments a counter on one node and records the replies, until it is refused for good."""
 
     def __init__(self, node: Node, name: str) -> None:
         super().__init__(daemon=True)
@@ -51,16 +52,16 @@ class Counter(threading.Thread):
                     if NOT_SENT not in str(error):
                         self.doubts.append(f"{type(error).__name__}: {error}")
                     self.refused += 1
-                    time.sleep(0.001)  # it is nobody's turn otherwise
+                    time.sleep(0.001)  # or it would starve the other threads
 
 
 def counted(nodes: list[Node], event: Callable[[], object]) -> list[Counter]:
-    """The counters of a load in whose middle `event` happens; none of them is in doubt."""
+    """Run `event` under load, assert that no outcome is unknown, and return the counters."""
     counters = [Counter(node, f"c{n}") for node in nodes for n in range(COUNTERS)]
     eventually(lambda: all(counter.acknowledged > 10 for counter in counters))
     event()
     for counter in counters:
-        if counter.refused:  # its node is gone, or on its way out
+        if counter.refused:  # its node has stopped or is stopping
             counter.join(60)
     marks = {c: c.acknowledged + 10 for c in counters if c.is_alive() and not c.refused}
     eventually(lambda: all(c.acknowledged > mark or c.refused for c, mark in marks.items()))
@@ -72,7 +73,7 @@ def counted(nodes: list[Node], event: Callable[[], object]) -> list[Counter]:
 
 
 def check(counters: list[Counter], node: Node) -> None:
-    """Each counter stands where its client was told."""
+    """Assert that each counter equals the number of its acknowledged increments."""
     with node.client() as client:
         found = {counter.key: int(client.get(counter.key)) for counter in counters}
     assert found == {counter.key: counter.acknowledged for counter in counters}
@@ -119,7 +120,7 @@ def test_a_node_alone_stops(node: Node) -> None:
 
 
 def test_all_stop(three: Cluster) -> None:
-    """Each needs the others until its last write is answered."""
+    """Each node needs the others until its last write is answered."""
 
     def stop() -> None:
         with three.follower().client() as client:

@@ -1,4 +1,4 @@
-"""The pages for operators: their commands run as typed, in the environment that they name."""
+"""The commands in the operator docs run as written, in the environment that the docs name."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def test_each_command_on_the_page(tmp_path: Path) -> None:
 
 
 def run_the_cron_line(here: Path) -> None:
-    """As cron runs it: in the home folder, with a bare environment."""
+    """Run the crontab line as cron does: in the home folder, with a bare environment."""
     (line,) = re.findall(r"^0 3 \* \* \* (.*)", (DOCS / "production.md").read_text(), re.MULTILINE)
     assert "%" not in line, "cron ends the command there"
     next(here.glob("*.backup")).unlink()
@@ -122,7 +122,7 @@ def test_the_first_steps_when_something_is_wrong(node: Node) -> None:
 
 
 def look_at(here: Path, port: int) -> None:
-    """The application has its data, and nobody else has anything."""
+    """Assert that the application can use its data, and that strangers cannot."""
     assert len(list(here.glob("20*-*.backup"))) == 1
     secured = {"ssl": True, "ssl_ca_certs": str(here / "ca.crt")}
     password = (here / "shop.password").read_text().strip()

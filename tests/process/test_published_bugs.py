@@ -1,8 +1,8 @@
-"""Bugs about joining, addresses and starting that others published, on real nodes.
+"""Other projects' published bugs about joining, addresses and startup, tested on real nodes.
 
-Every test is named after the report; the docstring tells in our words what went wrong there. Those
-about elections and membership are in tests/core/test_published_bugs.py. Nodes that no test changes
-are shared, since starting them is what takes time.
+Each test is named after the report, and its docstring summarizes what went wrong there. Bugs about
+elections and membership are in tests/core/test_published_bugs.py. Tests share the nodes that they
+do not change, because starting nodes is the slow part.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from tests.process.cluster import (
 
 
 def peers(node: Node) -> dict[str, str]:
-    """Addresses of the others, as a node knows them."""
+    """The peers' addresses, according to this node."""
     with node.client() as client:
         known = json.loads(client.execute_command("raft", "info"))
     return {nid: peer["addr"] for nid, peer in known["peers"].items()}
@@ -41,7 +41,7 @@ def voters(node: Node) -> str:
 
 
 def fails(*words: str, folder: Path) -> str:
-    """Start a node that cannot start: it ends by itself, at once, with one line and status 1."""
+    """Assert that a node fails to start, promptly and with status 1. Returns its one-line error."""
     ended = subprocess.run(
         [sys.executable, "-m", "pyraft_fast", *words],
         cwd=folder,
@@ -58,7 +58,7 @@ def fails(*words: str, folder: Path) -> str:
 
 @pytest.fixture(scope="module")
 def lone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    """One node without any other, which no test changes."""
+    """A single node, which no test changes."""
     node = Node("1", tmp_path_factory.mktemp("lone") / "n1")
     try:
         eventually(node.start().answers, what=node.text)
@@ -77,12 +77,13 @@ def wanderers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         cluster.cleanup()
 
 
-# Alone, and growing from there
+# A single node, and growing from one
 
 
 def test_pysyncobj_77_one_node_serves_alone(lone: Node) -> None:
-    """A user started one node of a cluster and its counter stayed 0 without a word, as if nothing
-    had been asked. A node that lists nobody is a cluster of one and serves.
+    """A user started one node of a cluster, and its counter silently stayed at 0.
+
+    Here, a node that lists no peers is a cluster of one and serves.
     """
     with lone.client() as client:
         assert [client.incr("counter") for _ in range(3)] == [1, 2, 3]
@@ -91,8 +92,9 @@ def test_pysyncobj_77_one_node_serves_alone(lone: Node) -> None:
 
 
 def test_pysyncobj_77_a_node_whose_partners_are_away_says_so(nodes: Callable[..., Node]) -> None:
-    """And one that lists partners is no cluster by itself: it refuses clearly instead of taking
-    writes that go nowhere, and names whom it waits for.
+    """A node that lists peers is not a cluster by itself.
+
+    It refuses writes with a clear error instead of dropping them, and logs which peers it awaits.
     """
     node, nowhere = nodes("1"), f"127.0.0.1:{free_port()}"
     node.start("-e", f"2/{nowhere}")
@@ -105,8 +107,9 @@ def test_pysyncobj_77_a_node_whose_partners_are_away_says_so(nodes: Callable[...
 
 
 def test_pysyncobj_51_a_cluster_of_one_goes_on_while_it_grows(nodes: Callable[..., Node]) -> None:
-    """Adding a node to a cluster of one got stuck. Here every write is answered meanwhile, and the
-    second has them all.
+    """Adding a node to a cluster of one got stuck.
+
+    Here, every write is answered during the join, and the new node gets all of them.
     """
     first, second = nodes("1").start(), nodes("2")
     eventually(first.answers, what=first.text)
@@ -127,8 +130,9 @@ def test_pysyncobj_51_a_cluster_of_one_goes_on_while_it_grows(nodes: Callable[..
 def test_pysyncobj_50_and_185_a_node_joins_by_being_started_and_knows_one_peer(
     nodes: Callable[..., Node],
 ) -> None:
-    """A node had to be announced by a command before it was launched (50), and had to be given all
-    others (185). Here 3 knows only 2, which is not even the leader, and nobody runs a command.
+    """A node had to be announced before its launch (50), and had to list all its peers (185).
+
+    Here, node 3 knows only node 2, which is not even the leader, and no command announces it.
     """
     first, second, third = nodes("1"), nodes("2"), nodes("3")
     eventually(first.start().answers, what=first.text)
@@ -146,8 +150,9 @@ def test_pysyncobj_50_and_185_a_node_joins_by_being_started_and_knows_one_peer(
 
 
 def test_pysyncobj_89_a_port_is_bound_before_anybody_is_asked(lone: Node, tmp_path: Path) -> None:
-    """The cluster added a node under an address which another program had taken when the node came
-    to bind it: a member that could never be, and no majority to remove it.
+    """The cluster added a node whose port turned out to be taken by another program.
+
+    That member could never start, and there was no majority to remove it.
     """
     port = free_port()
     for taken in (port, port + 1):
@@ -167,8 +172,9 @@ def test_pysyncobj_89_a_port_is_bound_before_anybody_is_asked(lone: Node, tmp_pa
 
 
 def test_rqlite_818_a_node_resumes_at_another_address(wanderers: Cluster) -> None:
-    """A node that came back with its files under a new address started an election and could not
-    join: the cluster went on calling the old one.
+    """A node came back with its files at a new address, started an election and could not join.
+
+    The cluster kept dialling its old address.
     """
     leader, node = wanderers.leader(), wanderers.follower()
     term = leader.info()["raft_term"]
@@ -182,9 +188,11 @@ def test_rqlite_818_a_node_resumes_at_another_address(wanderers: Cluster) -> Non
 
 
 def test_rqlite_695_and_1293_all_nodes_restart_at_new_addresses(wanderers: Cluster) -> None:
-    """All pods came back under new IPs. The node that had led called addresses which were no more
-    (695), or one node of three was never reached again (1293). Who is who is said by the nodes
-    themselves; the flags are only hints where to call.
+    """All pods came back with new IP addresses.
+
+    The former leader dialled addresses that no longer existed (695), or one node of three was never
+    reached again (1293). Here, nodes identify themselves, and the flags are only hints on where to
+    dial.
     """
     with wanderers.leader().client() as client:
         client.set("key", "value")
@@ -207,7 +215,7 @@ def test_rqlite_695_and_1293_all_nodes_restart_at_new_addresses(wanderers: Clust
 
 
 def test_rqlite_991_names_stay_names(nodes: Callable[..., Node]) -> None:
-    """What is remembered is the name that was given, not the IP that it had on that day."""
+    """Nodes store the host name that was given, not the IP address that it resolved to."""
     first, second = nodes("1"), nodes("2")
     first.start("-a", f"localhost:{first.port}")
     eventually(first.answers, what=first.text)
@@ -220,27 +228,29 @@ def test_rqlite_991_names_stay_names(nodes: Callable[..., Node]) -> None:
 
 
 def test_patroni_1705_bind_and_advertised_address_are_two(nodes: Callable[..., Node]) -> None:
-    """Behind NAT the address that others call cannot be bound: there was no way to say both, and
-    the failed bind was not even logged.
+    """Behind NAT, a node cannot bind the address that it advertises.
+
+    There was no way to configure both addresses, and the failed bind was not even logged.
     """
     node = nodes("1").start("--bind", "127.0.0.2")
     with connect(node.port, host="127.0.0.2") as client:
         assert eventually(lambda: client.set("key", "value"), what=node.text)
         assert client.info("raft")["raft_leader_addr"] == node.addr
     with pytest.raises(redis.ConnectionError), node.client() as client:
-        client.ping()  # the advertised address is somebody else's business
+        client.ping()  # the node does not listen on its advertised address
 
 
 def test_patroni_1705_an_address_that_cannot_be_bound_ends_the_node(tmp_path: Path) -> None:
-    """192.0.2.1 is nobody's (RFC 5737)."""
+    """192.0.2.1 is reserved for documentation (RFC 5737), so no machine has it."""
     line = fails("-a", f"192.0.2.1:{free_port()}", "--dir", "d", folder=tmp_path)
     assert "192.0.2.1" in line
     assert "--bind" in line, "it says what to do"
 
 
 def test_patroni_1759_a_second_instance_ends_at_once(lone: Node, tmp_path: Path) -> None:
-    """A second instance on the same port retried the bind in a tight loop at 100 % CPU, without a
-    line in the log; and two on the same files could spoil them.
+    """A second instance on the same port retried the bind at 100 % CPU and logged nothing.
+
+    Two instances on the same files could also corrupt them.
     """
     port = free_port()
     with lone.client() as client:

@@ -1,4 +1,4 @@
-"""Read levels on three real nodes: what each gives, and what none may give."""
+"""Read levels on three real nodes: what each guarantees, and what none may return."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ from tests.process.scene import one_round
 SEED = 20261124
 ROUNDS = 3
 AGE_MS = 200
-CURRENT = ("linearizable", "lease", f"max-age {AGE_MS}")  # may not be older than AGE_MS
-SLOW_ELECTIONS = ("--election-ms", "3000-6000")  # and so a lease of 2.4 s
+CURRENT = ("linearizable", "lease", f"max-age {AGE_MS}")  # never older than AGE_MS
+SLOW_ELECTIONS = ("--election-ms", "3000-6000")  # which gives a lease of 2.4 s
 LEASE_SECONDS = 2.4
 
 
 class Raw:
-    """A connection that speaks RESP by hand, to send now and look for the answer later."""
+    """A raw RESP connection, which can send a command now and read its reply later."""
 
     def __init__(self, node: Node, level: str, seconds: float = 20.0) -> None:
         self.socket = socket.create_connection(("127.0.0.1", node.port), seconds)
@@ -40,7 +40,7 @@ class Raw:
         self.socket.sendall("".join(line + "\r\n" for line in lines).encode())
 
     def reply(self) -> str | None:
-        """A string, None for nil; errors begin with '-'."""
+        """Read a reply as a string, or None for nil. Errors begin with '-'."""
         line = self.file.readline().decode().rstrip("\r\n")
         assert line, "the connection ended"
         if line[0] == "$":
@@ -65,10 +65,10 @@ def at(node: Node, *levels: str) -> Iterator[list[Raw]]:
 
 
 class Readers:
-    """Threads that read one key at one node, each at a level of CURRENT, and note what they saw."""
+    """Threads that read one key on one node, one per level in CURRENT, and record the results."""
 
     def __init__(self, node: Node, key: str) -> None:
-        self.seen: list[tuple[str, float, str | None]] = []  # (level, when it began, answer)
+        self.seen: list[tuple[str, float, str | None]] = []  # (level, start time, reply)
         self._key = key
         self._over = threading.Event()
         self._threads = [
@@ -81,14 +81,14 @@ class Readers:
             while not self._over.is_set():
                 began = time.monotonic()
                 self.seen.append((level, began, one.ask(f"GET {self._key}")))
-                self._over.wait(0.002)  # leave some of the machine to the nodes
+                self._over.wait(0.002)  # leave some CPU for the nodes
 
     def began(self, count: int) -> None:
-        """Await that many answers of each."""
+        """Wait for `count` replies at each level."""
         eventually(lambda: all(self._count(level) >= count for level in CURRENT))
 
     def until(self, value: str) -> None:
-        """Await this answer at each level."""
+        """Wait until each level returns this value."""
         eventually(lambda: all(self._last(level) == value for level in CURRENT))
 
     def _count(self, level: str) -> int:
@@ -117,7 +117,7 @@ def chosen(node: Node, *level: str | int) -> redis.Redis:
 
 
 def pids(*nodes: Node) -> list[int]:
-    """Both processes of nodes."""
+    """The pids of both processes of each node."""
     return [pid for node in nodes for pid in (eventually(node.consensus_pid), node.pid)]
 
 
@@ -131,7 +131,7 @@ def refused(answer: str | None) -> bool:
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Three nodes for all tests that bring them back to where they were."""
+    """Three nodes shared by the tests that restore them to their original state."""
     with cluster(tmp_path_factory.mktemp("levels"), 3) as made:
         yield made
 
@@ -168,7 +168,7 @@ def test_a_lease_answers_while_nobody_else_does_and_ends(tmp_path: Path) -> None
 
 
 def lease_ends(three: Cluster) -> bool:
-    """Whether a lease was seen to answer and to end; False if this machine came too late for it."""
+    """Check that a lease serves a read and then expires. False if the machine was too slow."""
     leader = three.leader()
     with leader.client() as client, at(leader, "linearizable", "default") as (round_, lease):
         client.set("k", "1")
@@ -177,7 +177,7 @@ def lease_ends(three: Cluster) -> bool:
             halted = time.monotonic()
             round_.send("GET k")
             answer = lease.ask("GET k")
-            is_late = time.monotonic() - began > LEASE_SECONDS / 2  # what was heard last is older
+            is_late = time.monotonic() - began > LEASE_SECONDS / 2  # the lease began earlier
             assert answer == "1" or (is_late and refused(answer))
             eventually(lambda: time.monotonic() > halted + LEASE_SECONDS)
             assert refused(lease.ask("GET k"))
@@ -187,7 +187,7 @@ def lease_ends(three: Cluster) -> bool:
 
 
 def test_followers_read_by_the_lease_of_the_leader(tmp_path: Path) -> None:
-    """One follower stands still; the other gets its index although no round could be faster."""
+    """One follower is paused. The other gets its read index, although a round would be as fast."""
     with cluster(tmp_path, 3, *SLOW_ELECTIONS) as three:
         leader = three.leader()
         alive, still = others(three, leader)
@@ -243,7 +243,7 @@ def test_an_age_ends_when_the_leader_is_gone(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("which", ["both", "consensus", "serving"])
 def test_a_leader_that_stood_still_gives_no_old_value(shared: Cluster, which: str) -> None:
-    """Reads that came while it slept, and reads right after: all began behind the new write."""
+    """Reads sent during the pause or right after it all began after the new write."""
     for number in range(ROUNDS):
         old = shared.leader()
         key, heir = f"still:{which}:{number}", others(shared, old)[number % 2]
@@ -277,7 +277,7 @@ def test_a_leader_that_stood_still_gives_no_old_value(shared: Cluster, which: st
 
 
 def test_a_leader_that_is_cut_off_gives_no_old_value(tmp_path: Path) -> None:
-    """It believes in itself for a while, and others lead already: reads must not believe it."""
+    """It still thinks that it leads after a new leader is elected. Reads must not trust it."""
     rig = Rig(tmp_path, 3)
     try:
         rig.start()
@@ -302,7 +302,7 @@ def test_a_leader_that_is_cut_off_gives_no_old_value(tmp_path: Path) -> None:
 
 
 def test_histories_of_lease_reads_are_linearizable(tmp_path: Path) -> None:
-    """The clients of the fault rounds, on nodes that read by lease."""
+    """Runs the clients from the fault rounds against nodes that read by lease."""
     with cluster(tmp_path, 3, "--reads", "lease", "--log-max", "300") as three:
         for name in ("stop_leaders_consensus", "stop_leader", "kill_leader"):
             verdict = one_round(

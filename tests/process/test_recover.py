@@ -1,4 +1,4 @@
-"""A majority lost for good: `pyraft-fast recover` on the files of the one node that is left."""
+"""After a majority is lost for good, `pyraft-fast recover` runs on the last node's files."""
 
 from __future__ import annotations
 
@@ -46,14 +46,14 @@ def test_a_survivor_becomes_a_cluster_that_others_join(
     with Load(name, three.nodes, dice, think_seconds=THINK_SECONDS) as load:
         eventually(lambda: load.check() and load.acknowledged > 300, what=three.tails)
         survivor = three.leader()
-        if survivor_is == "leader":  # it has all that was acknowledged, whatever is under way
+        if survivor_is == "leader":  # it has every acknowledged write, even with more in flight
             for node in three.nodes:
                 if node is not survivor:
                     node.kill()
     if survivor_is == "follower":
         survivor = three.follower()
         with survivor.client() as client:
-            client.get("anything")  # so it has all that was acknowledged before
+            client.get("anything")  # so that it has all earlier acknowledged writes
         for node in three.nodes:
             if node is not survivor:
                 node.kill()
@@ -102,7 +102,10 @@ def test_a_survivor_becomes_a_cluster_that_others_join(
 
 
 def assert_old_member_is_kept_out(survivor: Node, old: Node) -> None:
-    """It is refused by name, says so, serves nothing, disturbs nobody; emptied, it may join."""
+    """Assert that an old member logs its refusal, serves nothing and disturbs no other node.
+
+    It may join only once its folder has been emptied.
+    """
     term = survivor.info()["raft_term"]
     old.start()
     refusal = f"link to {survivor.nid} refused: node {survivor.nid} at {survivor.addr} "
@@ -123,8 +126,8 @@ def test_an_old_member_joins_when_it_was_emptied(three: Cluster, tmp_path: Path)
     for node in three.nodes:
         if node is not survivor:
             node.kill()
-    survivor.stop()  # not killed: the write may have been on the others' disks first
-    moved = Node(survivor.nid, survivor.folder)  # its machine is gone too: another address
+    survivor.stop()  # not killed: so far the write may be only on the others' disks
+    moved = Node(survivor.nid, survivor.folder)  # on a new machine, with a new address
     try:
         done = recover(survivor, "--yes", "-i", survivor.nid, "-a", moved.addr)
         assert done.returncode == 0, done.stderr

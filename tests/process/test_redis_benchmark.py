@@ -1,4 +1,4 @@
-"""redis-benchmark runs to its end without an error, against the leader and a follower."""
+"""redis-benchmark completes without an error, against the leader and a follower."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ RUNS = {
 
 
 def benchmark(port: int, flags: list[str]) -> str:
-    """One whole run; fails on an error reply, which ends redis-benchmark at once."""
+    """Run redis-benchmark to completion. Fails on an error reply, which aborts the run."""
     program = shutil.which("redis-benchmark")
     assert program, "redis-benchmark is missing: apt-get install redis-tools"
     result = subprocess.run(

@@ -1,4 +1,4 @@
-"""Releases of one program are deployed over each other on real nodes, forwards and backwards."""
+"""Upgrades and downgrades between releases of one program, on real nodes."""
 
 from __future__ import annotations
 
@@ -243,7 +243,7 @@ def test_a_million_items_cost_nobody_a_pause(tmp_path: Path) -> None:
 
 
 def longest_pause(node: Node, version: int) -> float:
-    """Ask until a migration is over; returns the most CPU seconds between two answers."""
+    """Poll until a migration is done. Returns the most CPU seconds between two replies."""
     began, times = time.monotonic(), []
 
     def is_done() -> bool:

@@ -1,4 +1,4 @@
-"""Members that are removed, come back or move while clients write: told, kept out, let in again."""
+"""Members are removed, return or move while clients write. They are told, barred or readmitted."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.process.linearizability import Outcome, judge
 from tests.samples import THINK_SECONDS
 
 REFUSED = "this node was removed from the cluster"
-AT_ONCE_SECONDS = 1.0  # of the 4 that a command may wait for a leader
+AT_ONCE_SECONDS = 1.0  # well below the 2.5 s that a command may wait for a leader
 
 
 def others_of(cluster: Cluster, node: Node) -> list[Node]:
@@ -40,7 +40,7 @@ def await_voters(nodes: list[Node], voting: list[Node]) -> None:
 
 
 def assert_out(node: Node) -> None:
-    """It says that it is removed, and everything is refused at once."""
+    """Assert that the node reports its removal, and refuses reads and writes at once."""
     eventually(lambda: node.role() == "removed", what=node.text)
     assert node.nid not in voters(node).split(",")
     with node.client() as client:
@@ -56,7 +56,7 @@ def assert_out(node: Node) -> None:
 
 @contextmanager
 def judged(cluster: Cluster, nodes: list[Node], name: str) -> Iterator[Load]:
-    """Load on these nodes; its history must be linearizable, all nodes' last answers included."""
+    """Run load on these nodes, and assert that its history and the final reads are linearizable."""
     with Load(name, nodes, random.Random(name), think_seconds=THINK_SECONDS) as load:
         progress(load, cluster)
         yield load
@@ -78,7 +78,7 @@ def test_a_removed_node_is_told_and_answers_at_once(three: Cluster) -> None:
 
 
 def test_a_node_that_was_down_when_it_was_removed(three: Cluster) -> None:
-    """It comes back, asks, is told and stays out; emptied, it is a new member of that name."""
+    """It returns, learns of its removal and stays out. Once wiped, it rejoins as a new member."""
     node = three.follower()
     rest = others_of(three, node)
     with judged(three, rest, "down"), three.leader().client() as client:
@@ -136,7 +136,7 @@ def test_a_leader_moves_with_its_files_under_load(three: Cluster) -> None:
 def test_a_node_without_its_files_is_replaced_at_a_new_address_under_load(
     three: Cluster, nodes: Callable[..., Node]
 ) -> None:
-    """The old incarnation comes back later, at the old address: it is told that it is out."""
+    """The old incarnation later returns at the old address, and is told that it was removed."""
     old = three.follower()
     rest = others_of(three, old)
     with judged(three, rest, "replace"):

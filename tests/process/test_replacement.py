@@ -1,4 +1,4 @@
-"""A dead node leaves when a new one has its place, and is told when it comes back."""
+"""A dead node is removed once a new one replaces it, and learns of that when it returns."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`pyraft-fast replay` on the files of real nodes: what a changed program would do otherwise."""
+"""`pyraft-fast replay` on real nodes' files shows what a changed program would do differently."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ class Shop:
         self.count = 0
 
     def program(self, old: str = "", new: str = "") -> str:
-        """A program of which a part is another."""
+        """Write the program with `old` replaced by `new`, and return its command line."""
         assert PROGRAM.count(old) == 1 or not old
         self.count += 1
         path = self.folder.parent / f"program{self.count}.py"
@@ -83,7 +83,7 @@ def replay(*words: str) -> subprocess.CompletedProcess[str]:
 
 @pytest.fixture(scope="module")
 def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
-    """One node that ran the program and was killed behind a snapshot."""
+    """The files of a node that ran the program and was killed after a snapshot."""
     folder = tmp_path_factory.mktemp("shop")
     path = folder / "program.py"
     path.write_text(PROGRAM)
@@ -112,7 +112,7 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
 
 
 def test_the_same_program_comes_to_the_same_data(shop: Shop) -> None:
-    """With time, dice and deadlines of the log. No port is needed and no file touched."""
+    """Time, randomness and deadlines come from the log. No port is bound and no file changed."""
     before = contents(shop.folder)
     with closing(socket.create_server((LOOPBACK, shop.port))):
         done = shop.replay("--program", shop.program())
@@ -132,7 +132,7 @@ def contents(folder: Path) -> dict[str, tuple[int, str]]:
 def test_changed_data_are_named_with_the_command_that_wrote_them(shop: Shop) -> None:
     done = shop.replay("--program", shop.program("RATE = 100", "RATE = 120"))
     assert done.returncode == 1, done.stderr
-    # The orders hold prices, too, so what others made of them shows.
+    # The orders hold prices too, so indirect effects show up.
     assert done.stdout.startswith("51 keys would have a different value")
     assert "Code that changed since the log was written: price." in done.stdout
     assert "price wrote 50 of the keys last" in done.stdout
@@ -153,7 +153,7 @@ def test_both_programs_are_compared_command_by_command(shop: Shop) -> None:
     assert " do something else" in done.stdout
     assert "answer: " in done.stdout
     assert "key " not in done.stdout, "the data are the same"
-    # Behind the snapshot, too; and a changed price that only lasts until it is overwritten.
+    # A difference after the snapshot is found too, even if the price is later overwritten.
     changed = shop.program("* RATE // 100", "* RATE // 100 + (words[1] == 'late')")
     done = shop.replay("--program", changed, "--before", then)
     assert "price: 1 of 52 do something else" in done.stdout
@@ -186,7 +186,7 @@ def test_a_handler_that_is_gone_or_raises_is_named(shop: Shop) -> None:
 
 
 def test_an_earlier_version_runs_what_the_log_means(shop: Shop) -> None:
-    """As on a node: version 2 is for new commands; the function for the old ones must be right."""
+    """As on a node, version 2 is for new commands. The function for old ones must be correct."""
     stated = (
         "def price_1(node, words):\n    node.data[words[1]] = str(int(words[2]))\n"
         "    return node.data[words[1]]\n\n\n@raft.version(2, earlier={1: price_1})\ndef price("
@@ -206,7 +206,7 @@ def test_what_cannot_be_compared_is_said(shop: Shop, tmp_path: Path) -> None:
     data = bytearray(log.read_bytes())
     at = data.rindex(b"late")
     data[at:] = bytes(len(data) - at)
-    log.write_bytes(data)  # as if power had gone while the last command was written
+    log.write_bytes(data)  # as if power had failed while the last command was written
     both = ["--program", shop.program(), "--before", shop.program()]
     done = replay(str(copy), *both)
     assert done.returncode == 0, done.stderr

@@ -62,7 +62,7 @@ class Orders(Shop):
 
 @pytest.fixture(scope="module")
 def orders(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orders]:
-    """A node that ran the program, and was killed behind a snapshot."""
+    """The files of a node that ran the program and was killed after a snapshot."""
     folder: Path = tmp_path_factory.mktemp("orders")
     path = folder / "program.py"
     path.write_text(PROGRAM)
@@ -95,7 +95,7 @@ def test_changed_state_is_shown_by_its_fields(orders: Orders) -> None:
     done = orders.replay("--program", orders.program("PRICE = 2", "PRICE = 3"))
     assert done.returncode == 1, done.stderr
     assert "Code that changed since the log was written: orders.add" in done.stdout
-    assert "orders.add wrote 18 of the keys last" in done.stdout  # nothing costs nothing
+    assert "orders.add wrote 18 of the keys last" in done.stdout  # an amount of 0 still costs 0
     assert "orders.add o1 pen 1\n    orders.orders['o1']['price']: 2 -> 3\n" in done.stdout
     assert "orders.ship o3\n    orders.orders['o3']['price']: 6 -> 9\n" in done.stdout
     for line in REPLAYED.splitlines():  # as the page shows it

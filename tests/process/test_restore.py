@@ -1,4 +1,4 @@
-"""Ways back from a backup: one flag on any node, in any order, and it may stay in the command."""
+"""Restoring a backup takes one flag, on any node and in any order. The flag may stay in place."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SECONDS = 20.0
 
 @pytest.fixture
 def backup(nodes: Callable[..., Node], tmp_path: Path) -> Path:
-    """A snapshot of a cluster that is lost."""
+    """A snapshot from a cluster that no longer exists."""
     old = nodes("old").start()
     eventually(lambda: old.client().set("key", "value"), what=old.text)
     old.client().execute_command("CHECKPOINT")
@@ -57,7 +57,7 @@ def test_the_same_command_on_all_restores_and_then_just_goes_on(
     assert second.client().set("key", "newer")
     for node in three.nodes:
         node.stop()
-    backup.unlink()  # nobody reads it any more
+    backup.unlink()  # it is no longer read
     for node in three.nodes:
         node.start()
     await_data(three, key="newer")

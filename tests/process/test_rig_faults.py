@@ -1,6 +1,6 @@
-"""Every kind of fault of network, disk, clock, file and membership once on real nodes under load.
+"""Runs each network, disk, clock, file and membership fault once on real nodes under load.
 
-As `test_faults`, where nodes need more than a process each: what clients saw must be linearizable.
+Like `test_faults`, but for faults that need a Rig. The clients' history must be linearizable.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from tests.samples import THINK_SECONDS, without
 SEED = 20261124
 STALL_SECONDS = (0.6, 0.9)
 LOG_MAX = "300"  # so that snapshots happen all the time
-ALIKE = {  # the others do the same to the other role, or to this node among others
+ALIKE = {  # other faults do the same to the other role, or to several nodes at once
     "cut_minority",
     "nobody_hears_follower",
     "bridge",
@@ -30,7 +30,7 @@ ALIKE = {  # the others do the same to the other role, or to this node among oth
     "leaders_clock_set_back",
     "followers_clock_jumps",
 }
-SIMULATED = {  # the simulator does it in many seeds of each run
+SIMULATED = {  # the simulator covers these with many seeds in each run
     "follower_hears_nobody",
     "bridge_around_leader",
     "flapping",
@@ -41,7 +41,7 @@ SIMULATED = {  # the simulator does it in many seeds of each run
 
 @pytest.fixture(scope="module")
 def rig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rig]:
-    """Three nodes that take one fault after the other, so each meets what the last one left."""
+    """Three nodes shared by all faults, so each fault starts from what the last one left."""
     made = Rig(tmp_path_factory.mktemp("rig"), 3)
     try:
         made.start("--log-max", LOG_MAX)

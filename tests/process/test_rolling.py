@@ -109,7 +109,7 @@ def test_nobody_counts_on_a_node_that_replays_its_log(tmp_path: Path) -> None:
     (tmp_path / "slow.py").write_text(SLOW_REPLAY)
     with started(Cluster(tmp_path, 3, [str(tmp_path / "slow.py")])) as made:
         leader = made.leader()
-        # Between equal logs the higher id wins, so only readiness speaks for `fit`.
+        # With equal logs the higher id wins, so only its readiness favours `fit`.
         fit, slow = (node for node in made.nodes if node is not leader)
         with slow.client() as client:
             eventually(lambda: client.execute_command("WORK", "") is None)

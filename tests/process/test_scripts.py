@@ -1,4 +1,4 @@
-"""Scripts on three nodes: loaded on one, run on another, there after a start from a snapshot."""
+"""Scripts loaded on one of three nodes run on another, and survive a restart from a snapshot."""
 
 import pytest
 

@@ -1,6 +1,4 @@
-"""Who may speak to a node: three nodes with a secret and certificates, strangers, and changes of
-both while the cluster serves.
-"""
+"""Access control on three nodes: secrets, certificates, strangers, and rotation while serving."""
 
 from __future__ import annotations
 
@@ -27,7 +25,7 @@ NEXT = "the secret that comes after that"
 
 @contextlib.contextmanager
 def writing(cluster: Cluster) -> Iterator[None]:
-    """A client counts meanwhile, at whichever node is there; each count is there at the end."""
+    """Increment a counter through any node while the block runs. No increment may be lost."""
     done, errors, counts = threading.Event(), list[BaseException](), list[int]()
 
     def count() -> None:
@@ -50,7 +48,7 @@ def writing(cluster: Cluster) -> Iterator[None]:
 
 
 def restart_one_by_one(cluster: Cluster, *flags: str) -> None:
-    """With other flags; a cluster that was there goes on."""
+    """Do a rolling restart with new flags, while the cluster keeps serving."""
     for node in cluster.nodes:
         assert node.stop() == 0
         node.start(*flags)
@@ -76,7 +74,7 @@ def test_a_cluster_gets_a_secret_while_it_serves(tmp_path: Path) -> None:
 
 
 def test_nodes_of_the_last_release_get_a_secret_with_the_new_one(tmp_path: Path) -> None:
-    """They know nothing of proofs, and talk with those that have a secret until all do."""
+    """Old nodes cannot prove a secret, so upgraded nodes accept them until all are upgraded."""
     old = released()
     secret = tmp_path / "secret"
     secret.write_text(SECRET)
@@ -113,7 +111,7 @@ def test_a_stranger_does_not_join_and_a_node_with_the_secret_does(
             eventually(lambda s=stranger, w=why: w in s.text(), what=f"a reason with {why!r}")
             stranger.kill()
         assert first.info()["raft_voters"] == "1,2,3"
-        # The secret changes meanwhile: its file is read anew.
+        # Change the secret while the cluster runs. Nodes reread its file.
         secret.write_text(f"{NEXT}\n{SECRET}\n")
         joined = nodes("5").start("-e", first.addr, "--cluster-secret-file", str(other), *PATIENT)
         eventually(lambda: first.info()["raft_voters"] == "1,2,3,5", what=joined.text)
@@ -122,7 +120,7 @@ def test_a_stranger_does_not_join_and_a_node_with_the_secret_does(
 
 
 class Secured:
-    """Three nodes of one authority that speak TLS among themselves and with clients."""
+    """Three nodes with certificates from one authority, which use TLS for peers and clients."""
 
     def __init__(self, folder: Path) -> None:
         self.authority = Authority(folder)
@@ -141,7 +139,7 @@ class Secured:
         self.cluster.wait_ready()
 
     def files(self, name: str) -> dict[str, Any]:
-        """What redis-py wants to know."""
+        """The TLS options for redis-py."""
         cert, key = self.authority.sign(name)
         return {
             "ssl": True, "ssl_ca_certs": str(self.authority.file), "ssl_certfile": cert,
@@ -201,7 +199,7 @@ def test_our_own_clients_with_tls(secured: Secured) -> None:
 
 
 def serial(port: int, files: dict[str, Any]) -> str:
-    """Which certificate a node shows now."""
+    """The serial number of the certificate that a node currently presents."""
     found = subprocess.run(
         ["openssl", "s_client", "-connect", f"127.0.0.1:{port}", "-CAfile", files["ssl_ca_certs"],
          "-cert", files["ssl_certfile"], "-key", files["ssl_keyfile"]],

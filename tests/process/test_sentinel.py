@@ -1,4 +1,4 @@
-"""Clients of Redis Sentinel find the leader, and the next one when it is killed under writes."""
+"""Sentinel clients find the leader, and find its successor when it is killed under writes."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ assert sentinel.master_for("mymaster").set("found", 1)
 assert sentinel.slave_for("mymaster").get("found") == b"1"
 """
 
-# Writes numbers until it is told to stop; then says which were acknowledged.
+# Writes numbers until it is told to stop, then prints the acknowledged ones.
 IOREDIS = """
 const Redis = require('ioredis');
 const client = new Redis({name: 'mymaster', failoverDetector: true, maxRetriesPerRequest: 0,
@@ -74,7 +74,7 @@ def addresses(cluster: Cluster) -> list[tuple[str, int]]:
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_each_redis_py_finds_the_leader(three: Cluster, version: str) -> None:
-    """And both others, once these have been heard: on a busy machine one may seem to be down."""
+    """It also finds both followers, eventually: on a busy machine one may seem to be down."""
 
     def found() -> list[str]:
         done = subprocess.run(
@@ -95,7 +95,7 @@ def test_writes_go_on_with_the_next_leader_and_listeners_hear_of_it(three: Clust
     follower = three.follower()
     ears = follower.client().pubsub(ignore_subscribe_messages=True)
     ears.subscribe("+switch-master")
-    assert ears.get_message(timeout=10) is None  # it is confirmed
+    assert ears.get_message(timeout=10) is None  # consumes the confirmation
 
     sentinel = Sentinel(addresses(three), socket_timeout=5, decode_responses=True)
     master = sentinel.master_for("mymaster")
@@ -110,7 +110,7 @@ def test_writes_go_on_with_the_next_leader_and_listeners_hear_of_it(three: Clust
                 master.set(f"n:{number}", "x")
                 done.append(number)
             except redis.RedisError:
-                continue  # unknown, or nobody leads
+                continue  # the outcome is unknown, or there is no leader
 
     writer = threading.Thread(target=write)
     writer.start()
@@ -134,11 +134,11 @@ def test_writes_go_on_with_the_next_leader_and_listeners_hear_of_it(three: Clust
 
 @pytest.fixture(scope="module")
 def modules() -> Path:
-    """Where Node.js finds its clients; installed once."""
+    """The folder with the Node.js clients, which are installed once."""
     if shutil.which("npm") is None:
         pytest.skip("npm is not here")
     MODULES.mkdir(exist_ok=True)
-    with (MODULES / "lock").open("w") as lock:  # tests run side by side
+    with (MODULES / "lock").open("w") as lock:  # tests run in parallel
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (MODULES / "done").exists():
             command = ["npm", "install", "--silent", "--no-audit", "--prefix", str(MODULES)]

@@ -11,7 +11,7 @@ from tests.process.cluster import Cluster, Node, eventually
 
 
 class Telnet:
-    """What a person at `telnet HOST PORT` types and sees."""
+    """Types lines and reads replies, like a person using `telnet HOST PORT`."""
 
     def __init__(self, port: int) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=20)

@@ -1,4 +1,4 @@
-"""A node whose files are on a small volume makes room in time."""
+"""A node whose files are on a small volume frees space in time."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import redis
 
 from tests.process.cluster import Node, eventually
 
-# Mounts a volume of its own for the program that follows, where nobody else sees it.
+# Mounts a private volume, then runs the program in the remaining arguments.
 VOLUME = 'mount -t tmpfs -o size="$1" none "$2" && shift 2 && exec "$@"'
 
 
@@ -22,7 +22,7 @@ def launcher(*words: str) -> list[str]:
 
 
 def written(pipe: redis.client.Pipeline) -> bool:
-    """Write once more where nobody knows: the disk had no room for longer than clients wait."""
+    """Whether a pipeline succeeded. It is kept for a retry, as a full disk may cause timeouts."""
     stack = list(pipe.command_stack)
     answers = pipe.execute(raise_on_error=False)
     pipe.command_stack = stack

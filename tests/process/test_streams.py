@@ -1,4 +1,4 @@
-"""Streams on several real nodes: who waits for entries, and who gets them."""
+"""Streams on several real nodes: blocked readers, and which of them get new entries."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Messages on three real nodes: one order for all, mixed with the writes, whoever leads."""
+"""Pub/sub on three real nodes: all see messages and writes in one order, whichever node leads."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ COUNTED = "redis.call('publish', 'numbers', redis.call('incr', 'n'))"
 
 
 class Ear:
-    """Hears the numbers on one node in a thread, until they end or the node does."""
+    """Receives the numbers from one node in a thread, until they end or the node stops."""
 
     def __init__(self, node: Node, protocol: int) -> None:
         self.heard: list[int] = []
@@ -43,7 +43,7 @@ class Ear:
 
 
 class Voice:
-    """Counts and says the number, through one node, until told to stop."""
+    """Increments a counter and publishes its value through one node, until told to stop."""
 
     def __init__(self, node: Node) -> None:
         self.client = node.client()
@@ -58,7 +58,7 @@ class Voice:
                 self.client.eval(COUNTED, 0)
                 self.answered += 1
             except redis.RedisError:
-                continue  # it may have happened: then its number was heard, too
+                continue  # if it took effect, its number was published too
 
     def end(self) -> int:
         self.stopped.set()

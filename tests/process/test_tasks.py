@@ -1,4 +1,4 @@
-"""Tasks of the leader on one node: how they begin, fail, return and end."""
+"""Leader tasks on one node: how they start, fail, return and end."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_a_task_that_fails_starts_anew_and_one_that_returns_is_done(
 
 def test_coroutines_run_in_the_loop_of_the_program(tmp_path: Path) -> None:
     async def program() -> None:
-        begun = asyncio.Event()  # of this loop
+        begun = asyncio.Event()  # bound to this loop
         ended: list[str] = []
 
         async def task(node: RaftNode, token: int) -> None:
@@ -128,4 +128,4 @@ def test_the_lease_has_one_owner_and_growing_tokens(tmp_path: Path) -> None:
         assert not waiting.done()
         assert [lease.give_back(1), lease.give_back(2)] == [False, True]
         assert waiting.get() == 3
-        assert lease.claim("a", 60, 60) == 4  # when the other has ended by itself
+        assert lease.claim("a", 60, 60) == 4  # granted when the other lease expires

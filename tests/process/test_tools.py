@@ -1,4 +1,4 @@
-"""The tools that break things do break them: the network that is cut, the shim under a process."""
+"""Tests of the fault injectors themselves: the network proxy and the disk and clock shim."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from tests.process.shim import TORN, Knob, Shim
 GREETING = encode_frame(FrameType.HELLO, Hello(Identity(7, "1", "here:1", 5), "2", 0).header())
 QUESTION = encode_frame(FrameType.REQUEST, {"version": 1, "op": "PROBE", "args": {}})
 SECONDS = 5.0
-QUIET_SECONDS = 0.1  # in which bytes on loopback would have come
+QUIET_SECONDS = 0.1  # long enough for bytes to arrive on loopback
 
 
 class Peer:
-    """Where node 2 would be: a socket that accepts, behind a proxy of the network."""
+    """A stand-in for node 2: a listening socket behind one of the network's proxies."""
 
     def __init__(self, network: Network, folder: Path) -> None:
         self.node = Node("2", folder / "n2")
@@ -35,7 +35,7 @@ class Peer:
         self._open: list[socket.socket] = []
 
     def called(self, first: bytes) -> tuple[socket.socket, socket.socket]:
-        """A new connection to it through the network: both ends, the caller's first."""
+        """Connect through the network, and return the caller's and the callee's socket."""
         caller = socket.create_connection((self.node.host, self.node.port + 1), SECONDS)
         caller.sendall(first)
         callee, _ = self._listener.accept()
@@ -72,7 +72,7 @@ def read(end: socket.socket, count: int) -> bytes:
 
 
 def is_quiet(end: socket.socket) -> bool:
-    """Nothing comes for a moment, not even an end."""
+    """Whether nothing arrives for a moment, not even EOF."""
     end.settimeout(QUIET_SECONDS)
     try:
         end.recv(1)

@@ -1,4 +1,4 @@
-"""Upgrades node by node, under load, and back: nobody stops, nothing acknowledged changes."""
+"""Rolling upgrades and downgrades under load stop no node and change no acknowledged write."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ node.worker.handler["leave"] = [leave, "we", 1, 1]
 raise SystemExit(node.run())
 """
 
-# `price` is another without saying so, `stamp` says it is, `leave` is gone, and `offer` is new.
+# `price` changes silently, `stamp` declares its change, `leave` is gone, and `offer` is new.
 SECOND = (
     FIRST.replace("RATE = 100", "RATE = 120")
     .replace("def stamp", "def stamp_1")
@@ -68,9 +68,9 @@ def leave""",
 
 
 class Writer:
-    """Calls commands at one node after the other until told to stop, and keeps what it was told.
+    """Sends commands to each node in turn until told to stop, and records the replies.
 
-    `commands` are called in turn; a `#` in a key stands for the number of the turn.
+    It cycles through `commands`. A `#` in a key stands for the iteration number.
     """
 
     def __init__(self, nodes: list[Node], *commands: str) -> None:
@@ -131,7 +131,7 @@ def three(tmp_path: Path, programs: dict[str, Path]) -> Iterator[Cluster]:
 
 
 def restart(node: Node, program: Path) -> None:
-    """Stop it in order, and start another program in its place."""
+    """Stop a node cleanly, and restart it with another program."""
     assert node.stop() == 0
     node.program = [str(program)]
     node.start()
@@ -155,7 +155,7 @@ def test_a_program_is_upgraded_node_by_node_and_halfway_back(
             pytest.raises(redis.ResponseError, match=r"not executed: nodes? .*3"),
         ):
             client.execute_command("offer", "tea")
-        restart(first, programs["first"])  # back
+        restart(first, programs["first"])  # roll back
         restart(first, programs["second"])
         restart(third, programs["second"])
         with third.client() as client:
@@ -171,7 +171,7 @@ def test_a_program_is_upgraded_node_by_node_and_halfway_back(
             assert dict(zip(prices, client.mget(prices), strict=True)) == prices
             assert 0 <= int(client.get("sum")) - writer.done["add"] <= writer.unknown["add"]
         assert node.info()["raft_digests_differing"] == ""
-    for name in ("add", "stamp"):  # the version that all have went on
+    for name in ("add", "stamp"):  # the version that all nodes have kept working
         assert not writer.refusals(name)
     assert writer.refusals("price")
 
@@ -191,7 +191,7 @@ def test_a_node_alone_says_what_its_changed_program_lacks_and_may_go_on_anyway(
     node.start("--accept-changes")
     with node.client() as client:
         assert eventually(lambda: client.get("tea"), what=node.text) == "120"
-    # An orderly stop leaves nothing of it to be run again.
+    # After a clean stop, none of it has to be replayed.
     assert node.stop() == 0
     node.program = [str(programs["first"])]
     node.flags = []
@@ -200,7 +200,7 @@ def test_a_node_alone_says_what_its_changed_program_lacks_and_may_go_on_anyway(
         assert eventually(lambda: client.get("tea"), what=node.text) == "120"
 
 
-# A program as the documentation of the released version teaches it.
+# A program written according to the released version's documentation.
 THEIRS = """
 import argparse
 
@@ -236,13 +236,13 @@ node.worker.handler["take"] = [take, "we", 1, 1]
 raise SystemExit(node.run())
 """
 TODAY: dict[str, str] = {}  # the environment of this version
-# What built-in commands make anew: the released version's handlers run from their sources here, and
-# then digests see more of what is changed in place than where they are compiled.
+# Built-in commands that create new values. The released version's handlers run from source here, so
+# their digests see more in-place changes than those of compiled handlers.
 PLAIN = ("set text:# a", "incr sum", "rpush list:# a b", "sadd set:# a b", "zadd rank:# 1 a 2 b")
 
 
 def swap(node: Node, env: dict[str, str]) -> None:
-    """Stop it in order, and start it with another version of pyraft-fast."""
+    """Stop a node cleanly, and restart it with another version of pyraft-fast."""
     assert node.stop() == 0, node.text()
     node.env = env
     node.start()
@@ -252,7 +252,7 @@ def swap(node: Node, env: dict[str, str]) -> None:
 
 
 def held(node: Node, keys: list[str]) -> list[Any]:
-    """What a node has under keys of all types."""
+    """Read these keys from a node, whatever their types."""
     with node.client() as client, client.pipeline(transaction=False) as pipe:
         for key in keys:
             kind = key.partition(":")[0]
@@ -268,7 +268,7 @@ def held(node: Node, keys: list[str]) -> list[Any]:
 
 @pytest.fixture
 def of_release(tmp_path: Path) -> Iterator[Callable[[str], Cluster]]:
-    """Make three nodes of the released version, with a program of their own if there is one."""
+    """A factory for three nodes of the released version, optionally with a custom program."""
     made: list[Cluster] = []
 
     def start(program: str) -> Cluster:
@@ -286,7 +286,7 @@ def of_release(tmp_path: Path) -> Iterator[Callable[[str], Cluster]]:
         cluster_.cleanup()
 
 
-@pytest.mark.timeout(600)  # it may have to be built first
+@pytest.mark.timeout(600)  # the release may have to be built first
 @pytest.mark.parametrize("program", sample(1, [THEIRS, ""]), ids=["program", "plain"])
 def test_the_released_version_is_upgraded_node_by_node_and_back(
     of_release: Callable[[str], Cluster], program: str
@@ -359,7 +359,7 @@ def test_what_is_new_raises_the_level_and_then_the_released_version_names_why_it
 
 
 def check_writes(nodes: list[Node], writer: Writer) -> None:
-    """All nodes have what was acknowledged, and the same."""
+    """Assert that all nodes have the same data, including every acknowledged write."""
     keys = list(writer.answers)
     one, *others = (held(node, keys) for node in nodes)
     assert all(other == one for other in others)

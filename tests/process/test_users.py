@@ -1,4 +1,4 @@
-"""Users on three nodes: made on one, known on all, there after a start from a snapshot."""
+"""Users created on one of three nodes exist on all, and survive a restart from a snapshot."""
 
 from pathlib import Path
 
@@ -30,7 +30,7 @@ def test_users_are_on_every_node_and_outlast_a_start(three: Cluster, tmp_path: P
         for name in ("app", "gone"):
             rules = ["on", ">pa55word", "~app:*", "+@all", "-@dangerous"]
             assert admin.execute_command("acl", "setuser", name, *rules)
-            for node in three.nodes:  # at once, wherever somebody comes
+            for node in three.nodes:  # known at once on every node
                 with node.client(username=name, password="pa55word") as client:
                     assert client.get("app:1") == "1"
                     with pytest.raises(redis.exceptions.NoPermissionError):

@@ -1,4 +1,4 @@
-"""Clients that wait for something, on several real nodes."""
+"""Blocking commands on several real nodes."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 class Caller:
-    """One command on a connection of its own, in a thread."""
+    """Runs one command in a thread, on its own connection."""
 
     def __init__(self, node: Node, *words: Any) -> None:
         self.client = node.client(socket_timeout=30)

@@ -10,11 +10,11 @@ import redis
 
 from tests.process.cluster import Cluster, Node, eventually
 
-EACH = 60  # increments that a client makes
+EACH = 60  # increments per client
 
 
 def count_up(node: Node, name: str, done: list[str], enough: threading.Event) -> None:
-    """Add one to `n`, with a mark of its own in the same transaction, again and again."""
+    """Keep incrementing `n`, each time with a unique marker in the same transaction."""
     number = 0
     with node.client(socket_timeout=10) as client:
         while number < EACH or not enough.is_set():
@@ -29,12 +29,12 @@ def count_up(node: Node, name: str, done: list[str], enough: threading.Event) ->
             try:
                 client.transaction(add_one, "n")
             except redis.RedisError:
-                continue  # it may have happened: then the mark is there, and counts once
+                continue  # if it took effect, its marker is there and counts once
             done.append(mark)
             number += 1
 
 
-IN_PLACE = (  # what one client makes, and another changes
+IN_PLACE = (  # one client creates a value, and another changes it in place
     ("RPUSH key a", "RPUSH key b"),
     ("RPUSH key a b", "LPOP key"),
     ("HSET key a 1", "HSET key a 2"),

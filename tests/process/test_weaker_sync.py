@@ -1,4 +1,4 @@
-"""A majority loses power at once and with it what a weaker --fsync had only acknowledged."""
+"""A majority loses power at once, and with it writes that a weaker --fsync had not yet synced."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ WEAK = ("--fsync", "everysec")
 
 
 def saved(node: Node, folder: Path) -> Path:
-    """A copy of a node's log: what its disk has if nothing of what follows is ever synced."""
+    """Copy a node's log. The copy is what its disk holds if nothing later is ever synced."""
     copy = folder / f"disk of {node.nid}"
     copy.mkdir()
     for path in node.folder.glob("*.log"):
@@ -34,7 +34,7 @@ def lose_power(node: Node, disk: Path) -> None:
 
 
 def check_it_stops(three: Cluster, survivor: Node, others: list[Node]) -> None:
-    """It says why, and what to do; the others have not noticed."""
+    """Assert that the survivor stops with an explanation, and that the others are unaffected."""
     eventually(lambda: survivor.process and survivor.process.poll() is not None, what=three.tails)
     assert survivor.process is not None and survivor.process.returncode == 1
     assert "a majority has lost what it had acknowledged" in survivor.text()
@@ -81,7 +81,7 @@ def test_a_node_that_kept_what_a_majority_lost_stops_and_the_others_go_on(
 
 
 def revive(three: Cluster, disks: dict[Node, Path]) -> None:
-    """Those that lost power start, and elect a leader among themselves."""
+    """Restart the nodes that lost power, and wait until they elect a leader among themselves."""
     for node in disks:
         node.kill()
     for node, disk in disks.items():
@@ -96,7 +96,7 @@ def revive(three: Cluster, disks: dict[Node, Path]) -> None:
 
 
 def take_in_again(three: Cluster, survivor: Node) -> None:
-    """With an empty folder it gets what the cluster has."""
+    """Restart the survivor with an empty folder, and wait until it has the cluster's data."""
     shutil.rmtree(survivor.folder)
     survivor.folder.mkdir()
     survivor.start()
