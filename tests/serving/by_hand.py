@@ -1,7 +1,7 @@
-"""A serving loop that is driven by hand: turns, clock, and the children that write snapshots.
+"""A serving loop whose turns, clock and snapshot children are driven by hand.
 
-Nothing happens here by itself. A test says when a turn of the loop comes, how far its clock goes on
-and when a forked child has written its file, so one seed decides every order.
+Nothing happens by itself. A test decides when the loop runs a turn, how far its clock advances and
+when a forked child finishes its file, so one seed determines the order of all events.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ from pyraft_fast.serving.snapshots import snapshot
 from pyraft_fast.storage.disk import OS_DISK
 from pyraft_fast.storage.snapshot import Meta, write_snapshot
 
-TURN_SECONDS = 0.05  # between two turns, if time passes
-PIDS = itertools.count(1 << 30)  # of children that are none: past every process id there is
+TURN_SECONDS = 0.05  # the longest gap between turns while time passes
+PIDS = itertools.count(1 << 30)  # for fake children; above any real pid
 
 
 class Handle:
-    """A callback that is due; stands for asyncio's handles."""
+    """A scheduled callback, in place of asyncio's Handle."""
 
     def __init__(self, function: Callable[..., Any], arguments: tuple[Any, ...]) -> None:
         self.function = function
@@ -47,7 +47,7 @@ class Handle:
 
 
 class HandLoop:
-    """What a `Service` takes for its asyncio loop. What a callback raises ends the test."""
+    """Stands in for a `Service`'s asyncio loop. An exception in a callback fails the test."""
 
     def __init__(self) -> None:
         self.now = 1000.0
@@ -108,10 +108,10 @@ class HandLoop:
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         raise context.get("exception") or AssertionError(context["message"])
 
-    # By hand
+    # Called by tests
 
     def turn(self) -> bool:
-        """One turn: what has come from outside, what is due, then what was ready by then."""
+        """Run one turn: I/O callbacks, due timers, then the callbacks that were ready by then."""
         found = False
         for callbacks, event in ((self.readers, select.POLLIN), (self.writers, select.POLLOUT)):
             poll = select.poll()
@@ -129,7 +129,7 @@ class HandLoop:
         return found or count > 0
 
     def pass_time(self, seconds: float) -> None:
-        """Let so much time pass, with a turn whenever something is due, and often enough."""
+        """Advance the clock, with a turn for each due timer and at least every TURN_SECONDS."""
         until = self.now + seconds
         while self.now < until:
             due = self.timers[0][0] if self.timers else until
@@ -138,7 +138,7 @@ class HandLoop:
 
 
 class Child:
-    """A process that was forked to write a snapshot: what it saw, and how it ends."""
+    """A fake child that was forked to write a snapshot: the data that it saw, and how it exits."""
 
     def __init__(self, pid: int, writer: int, meta: Meta, path: str, items: list[Any]) -> None:
         self.pid = pid
@@ -147,10 +147,10 @@ class Child:
         self.path = path
         self.items = items
         self.status = 0
-        self.is_slow_to_end = False  # its pipe is closed before it is gone
+        self.is_slow_to_end = False  # its pipe closes before it exits
 
     def end(self, result: bytes, status: int) -> None:
-        """Leave by itself: say `result`, close the pipe."""
+        """Exit with `status`, after writing `result` and closing the pipe."""
         if self.writer >= 0:
             os.write(self.writer, result)
             os.close(self.writer)
@@ -159,7 +159,7 @@ class Child:
 
 
 class Children:
-    """Stands for the forks, pipes and signals of `serving.snapshots.snapshot`; files are real."""
+    """Fakes the forks, pipes and signals of `serving.snapshots.snapshot`. The files are real."""
 
     def __init__(self, patch: pytest.MonkeyPatch, may_fork: Callable[[], bool]) -> None:
         self.alive: list[Child] = []
@@ -183,7 +183,7 @@ class Children:
         patch.setattr(snapshot, "fork", lambda: next(PIDS))
         replaced = {"pipe2": self._pipe2, "kill": self._kill, "waitpid": self._waitpid}
         patch.setattr(snapshot, "os", SimpleNamespace(**{**vars(os), **replaced}))
-        for sync in ("fdatasync", "fsync_dir"):  # no power is lost here
+        for sync in ("fdatasync", "fsync_dir"):  # these tests have no power cuts
             patch.setattr(type(OS_DISK), sync, lambda *_: None)
 
     def _pipe2(self, flags: int) -> tuple[int, int]:
@@ -213,7 +213,7 @@ class Children:
         return pid, child.status
 
     def work(self, dice: Random, may_fail: bool = True) -> None:
-        """The oldest child ends: mostly because it has written its file."""
+        """Let the oldest child exit, usually after it has written its file."""
         if not self.alive:
             return
         child = self.alive.pop(0)
@@ -229,9 +229,9 @@ class Children:
 
 
 def small_slices(patch: pytest.MonkeyPatch, dice: Random) -> None:
-    """Loads and drains take many turns, of a length that the dice decide."""
+    """Make loads and drains take many turns of random length."""
     now = 0.0
-    longest = dice.choice([0.0, 0.004, 0.02, 0.02])  # that a look at the clock is late
+    longest = dice.choice([0.0, 0.004, 0.02, 0.02])  # the most that the clock advances per call
 
     def monotonic() -> float:
         nonlocal now

@@ -1,10 +1,10 @@
-"""A consensus process that lives in the serving loop, and a node around an engine.
+"""A fake consensus process that runs in the serving loop, and a fake node around a real engine.
 
-`FakeLog` stands for the whole cluster: what it holds is committed. `FakeConsensus` appends
-proposals to it and publishes it, with the faults a test asks for; like the real one it may lose
-or repeat batches, but never records. And it insists on what the real one does: batches are numbered
-without gaps and copies of one are the same, what was taken from the ring is not looked at any more
-once it was released, and only who went to sleep is woken.
+`FakeLog` stands for the whole cluster: everything in it is committed. `FakeConsensus` appends
+proposals to it and publishes it, with the faults that a test asks for. Like the real process, it
+may lose or repeat batches, but never records. It also enforces the same rules: batch numbers have
+no gaps, a resent batch is identical, records are not read after their release, and only a sleeping
+reader is woken.
 """
 
 from __future__ import annotations
@@ -36,28 +36,28 @@ INCARNATION = 77
 
 
 class FakeLog:
-    """Committed entries, and knobs that every consensus process of a test looks at."""
+    """The committed entries, and the settings shared by all consensus processes in a test."""
 
     def __init__(self) -> None:
         self.records: list[bytes] = []
-        self.term = 1  # of the entries to come
+        self.term = 1  # for new entries
         self.time_ms = 1_000_000
         self.starts = 0
-        self.role = RoleFact("leader", 0, "1", "127.0.0.1:1", True)  # of a term without entries
+        self.role = RoleFact("leader", 0, "1", "127.0.0.1:1", True)  # in a term with no entries
         self.fault: Callable[[int, int], str] = lambda start, batch: ""
         self.proposals: list[tuple[int, int]] = []
         self.reads: list[int] = []
-        self.by_lease: list[bool] = []  # of each of these reads
-        self.lease: tuple[int, int, int] | None = (0, 0, 0)  # that shows
+        self.by_lease: list[bool] = []  # for each of these reads
+        self.lease: tuple[int, int, int] | None = (0, 0, 0)  # the lease that serving sees
         self.requests: list[Request] = []
-        self.notes: list[tuple[str, bytes]] = []  # that guards sent
+        self.notes: list[tuple[str, bytes]] = []  # sent by guards
         self.snapshots: list[tuple[str, int, int]] = []
         self.consensus: FakeConsensus | None = None
         self.spawned = 0
         self.snapshot_path = ""
         self.snapshot_index = 0
         self.answer_reads = True
-        self.is_behind = False  # True: what was sent lies in the pipe
+        self.is_behind = False  # True: sent data are still in the pipe
         self.commit = True  # False: proposals are kept, not committed
         self.kept: list[tuple[int, int, int, bytes]] = []
 
@@ -72,7 +72,7 @@ class FakeLog:
         )  # fmt: skip
 
     def append_commands(self, *commands: Sequence[Any]) -> None:
-        """Commands of another node, without a session."""
+        """Append commands as if from another node, without a session."""
         batch = _entry.Batch()
         for words in commands:
             batch.add(words, 0)
@@ -87,7 +87,7 @@ class FakeLog:
 
 
 class FakeConsensus:
-    """Answers like a consensus process, from the same loop."""
+    """Responds like a consensus process, but runs in the serving loop."""
 
     pid = 4242
 
@@ -96,11 +96,11 @@ class FakeConsensus:
         self.loop = loop
         self.events = events
         self.published: int | None = None
-        self.named = 0  # index of the snapshot in the ring that this side has not loaded yet
+        self.named = 0  # index of a snapshot in the ring that serving has not loaded yet
         self.queue: deque[bytes] = deque()
         self.taken = 0
         self.held: list[bytearray] = []  # records that were taken and not released
-        self.asleep = False  # the other side wants the bell to ring
+        self.asleep = False  # the serving side is waiting for the bell
         self.attends = False
         self.batches: dict[int, bytes] = {}
         self.dead = self.closed = False
@@ -141,7 +141,7 @@ class FakeConsensus:
         return False
 
     def numbered(self, start: int, batch: int, payload: bytes) -> None:
-        """Batches of a session have no gap, and whoever sends one again sends the same."""
+        """Assert that a session's batch numbers have no gaps, and that resends are identical."""
         assert start == self.start, "a batch of another session"
         assert 1 <= batch <= len(self.batches) + 1, f"batch {batch} behind {len(self.batches)}"
         assert self.batches.setdefault(batch, payload) == payload, f"another batch {batch}"
@@ -169,7 +169,7 @@ class FakeConsensus:
         return self.log.lease
 
     def applied(self, index: int) -> None:
-        """Like the publisher's: once at first, then once for each snapshot that was named."""
+        """As with the real publisher, expect one call at the start and one per named snapshot."""
         if self.published is None:
             self.published = index
         else:
@@ -178,7 +178,7 @@ class FakeConsensus:
         self.pump()
 
     def name(self, path: str, index: int, term: int) -> None:
-        """Put a snapshot into the ring, in the place of all entries up to it."""
+        """Put a snapshot into the ring, in place of all entries up to its index."""
         assert not self.named, "the next one when this is loaded"
         self.named = self.published = index
         payload = _entry.packb([path, index, term])
@@ -193,7 +193,7 @@ class FakeConsensus:
         self.ring_bell()
 
     def ring_bell(self) -> None:
-        """Wake the other side if it sleeps: whoever has not said so will look by itself."""
+        """Wake the serving side if it is asleep. Otherwise it checks the ring by itself."""
         if self.asleep and self.queue:
             self.asleep = False
             self.loop.call_soon(self.tell)
@@ -203,7 +203,7 @@ class FakeConsensus:
             self.events.records()
 
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
-        """Time goes on."""
+        """Ignored by this fake."""
 
     def attend(self, is_so: bool) -> None:
         self.attends = is_so
@@ -240,7 +240,7 @@ class FakeConsensus:
             self.events.ended(how)
 
     def take(self, bytes_max: int) -> list[memoryview]:
-        """Views, as of the ring."""
+        """Return records as memoryviews, as the ring does."""
         assert not self.closed, "the ring is closed"
         records: list[bytearray] = []
         size = 0
@@ -251,7 +251,7 @@ class FakeConsensus:
         return [memoryview(record) for record in records]
 
     def release(self) -> None:
-        """Others write there from now on."""
+        """Zero the taken records, since the real ring would reuse their space."""
         assert not self.closed, "the ring is closed"
         self.taken += 1
         for record in self.held:
@@ -259,7 +259,7 @@ class FakeConsensus:
         self.held = []
 
     def sleep(self) -> bool:
-        """Like the ring's: what was taken is released before, as the writer may wait for it."""
+        """As with the ring, records must be released first, since the writer may need the space."""
         assert not self.closed, "the ring is closed"
         if self.held:
             raise InvariantError("sleep before release")
@@ -276,13 +276,13 @@ class FakeConsensus:
 
 
 class AnyPort(Settings):
-    """Settings of a node whose port need not be that of its address; 0 takes a free one."""
+    """Settings whose port may differ from the one in the address. Port 0 picks a free one."""
 
     port = 0  # type: ignore[assignment]
 
 
 class FakeNode:
-    """What RaftNode is to an engine, and the engine."""
+    """A real engine, and a stand-in for the RaftNode that owns it."""
 
     def __init__(
         self, folder: Path, log: FakeLog | None = None, port: int = 0, **settings: Any
@@ -372,7 +372,7 @@ class Client:
         self.socket.sendall("".join(line + "\r\n" for line in lines).encode())
 
     def reply(self) -> Any:
-        """The next reply: str for simple and bulk, int, list, None; errors begin with '-'."""
+        """The next reply, as a str, int, list or None. Errors are strings that begin with '-'."""
         line = self.file.readline()
         assert line.endswith(b"\r\n"), f"connection ended: {line!r}"
         mark, rest = line[:1], line[1:-2].decode()
@@ -390,13 +390,13 @@ class Client:
         return rest if mark == b"+" else line[:-2].decode()
 
     def ask(self, *lines: str) -> Any:
-        """Send inline commands at once; returns their replies (one reply for one line)."""
+        """Pipeline inline commands. Returns a list of replies, or the reply to a single command."""
         self.send(*lines)
         replies = [self.reply() for _ in lines]
         return replies[0] if len(lines) == 1 else replies
 
     def ended(self) -> bool:
-        """Await the end of the connection."""
+        """Wait for the connection to close. Returns False if more data came first."""
         return self.file.read() == b""
 
     def close(self) -> None:
@@ -412,7 +412,7 @@ class Client:
 
 @contextlib.contextmanager
 def running(folder: Path, log: FakeLog | None = None, **settings: Any) -> Iterator[FakeNode]:
-    """A started node, stopped at the end."""
+    """Start a node, and stop it when the block exits."""
     node = FakeNode(folder, log, **settings)
     node.engine.start()
     try:
@@ -422,14 +422,14 @@ def running(folder: Path, log: FakeLog | None = None, **settings: Any) -> Iterat
 
 
 def service(node: FakeNode) -> Service:
-    """The serving loop of a node that runs."""
+    """The serving loop of a running node."""
     found = node.engine._service
     assert found is not None
     return found
 
 
 def eventually(condition: Callable[[], object]) -> None:
-    """Await a condition that another thread brings about."""
+    """Wait for a condition that another thread will make true."""
     deadline = time.monotonic() + 60
     while not condition():
         assert time.monotonic() < deadline, condition

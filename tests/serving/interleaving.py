@@ -1,8 +1,8 @@
-"""One node in one random order of everything that can happen to it, and what must hold.
+"""Runs one node through a random order of everything that can happen to it, and checks it.
 
 `Scene` has a real `Service` with its sockets, driven by hand (`by_hand`, `late_consensus`), and
-clients that note down what they sent, when, and what they were told. `judge` compares that with
-what the log made of it (`log_model`).
+clients that record each command, its timing and its reply. `judge` compares those records with a
+model of the log (`log_model`).
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ from tests.serving.interleaving_client import UNANSWERED, Client, Op
 from tests.serving.late_consensus import MEMBERS, LateConsensus, LateLog
 
 CODES = {"UNCERTAIN", "CLUSTERDOWN", "TRYAGAIN", "LOADING"}
-ACK_SLACK_SECONDS = 0.2  # past the longest wait: how far apart two turns may be here
-DEATHS_MAX = 4  # in ten seconds; one more ends the node
+ACK_SLACK_SECONDS = 0.2  # on top of the longest wait, for the gap between two turns
+DEATHS_MAX = 4  # within ten seconds; one more stops the node
 READS = ("get", "lrange", "strlen", "exists")
 
 
 class Once(Future):
-    """An answer that is given once, and no second time."""
+    """A future that fails the test if it is set twice."""
 
     def set(self, value: Any) -> bool:
         assert not self.done(), f"{self.cmd}: {value!r} behind {self.value!r}"
@@ -61,11 +61,11 @@ class Scene:
         )  # fmt: skip
         self.node.engine._service = self.service
         self.service.shard.read_queue.steady_ns = lambda: int(self.loop.now * 1e9)
-        if dice.random() < 0.6:  # writes that change nothing are the rule
+        if dice.random() < 0.6:  # usually, expect these writes to change nothing
             for name in ("setnx", "lpop", "del"):
                 self.service.shard.rows.find(name).idle_score = 48  # type: ignore[union-attr]
         self.listener = socket.socket(socket.AF_UNIX)
-        self.listener.bind("")  # in no folder: the system finds a name
+        self.listener.bind("")  # the kernel picks an abstract address
         self.listener.listen(64)
         self.address = self.listener.getsockname()
         self.clients: list[Client] = []
@@ -79,19 +79,19 @@ class Scene:
 
     @property
     def consensus(self) -> LateConsensus:
-        """The newest one, which may be dead."""
+        """The newest consensus process, which may be dead."""
         assert isinstance(self.log.consensus, LateConsensus)
         return self.log.consensus
 
     @property
     def place(self) -> int:
-        """Commands that took effect by now, wherever it is known."""
+        """The number of commands that have taken effect in the cluster so far."""
         return self.log.model.place
 
-    # What happens
+    # Events
 
     def op(self) -> Op:
-        """A command of some kind."""
+        """A random command."""
         dice = self.dice
         self.serial += 1
         token, n = f"t{self.serial}", dice.randrange(3)
@@ -122,13 +122,13 @@ class Scene:
         if self.clients:
             client = self.dice.choice(self.clients)
             ops = [self.op() for _ in range(self.dice.choice([1, 1, 2, 5]))]
-            if client.is_local:  # what the node has, and no older data
+            if client.is_local:  # it may read old data, but none older than the node has applied
                 for op in ops:
                     op.low = self.log.model.states[self.service.shard.applier.index].place
             client.send(ops, together=self.dice.random() < 0.2)
 
     def leave(self) -> None:
-        """A client goes away, whatever it waits for."""
+        """A client disconnects, even if it is waiting for replies."""
         if self.clients:
             client = self.clients.pop(self.dice.randrange(len(self.clients)))
             self.look()
@@ -136,7 +136,7 @@ class Scene:
             self.forsaken.append(client)
 
     def call(self) -> None:
-        """A command of the node's own process."""
+        """Submit a command from the node's own process."""
         op, future = self.op(), Once()
         future.cmd = op.words
         self.calls.append((op, future))
@@ -166,7 +166,7 @@ class Scene:
             self.service.shard.ask(future, Request(name, ["promote", "2", ""]))
 
     def other_node(self) -> None:
-        """Others' clients write; what they are told is nothing that is seen here."""
+        """Clients of another node write. Their replies are not visible here."""
         ops = [self.op() for _ in range(self.dice.choice([1, 1, 3]))]
         writes = [op.words for op in ops if op.words[0] not in READS]
         if writes:
@@ -174,29 +174,29 @@ class Scene:
 
     @property
     def may_die(self) -> bool:
-        """Whether the consensus process is there, and the node would not give it up for good."""
+        """Whether the consensus process is alive, and the node would restart it if it died."""
         recent = [at for at in self.service.shard.restarts._deaths if self.loop.now - at <= 10]
         return not self.consensus.dead and len(recent) < DEATHS_MAX
 
     def die(self) -> None:
-        """The consensus process ends."""
+        """The consensus process dies."""
         if self.may_die:
             self.consensus.end()
 
     def remove(self) -> None:
-        """The node hears that it is out of the cluster, and after a restart that it is not."""
+        """The node is told that it was removed. After consensus restarts, it is a member again."""
         if self.may_die and self.consensus.is_ready:
             removed = self.log.role._replace(role="removed", leader_nid="", serving=False)
             self.consensus.say(lambda events: events.role(removed))
             self.die()
 
     def want_snapshot(self) -> None:
-        """Consensus has none that it could send to others."""
+        """Consensus asks for a snapshot, because it has none to send to peers."""
         if self.consensus.is_ready:
             self.consensus.say(lambda events: events.snapshot())
 
     def burst(self) -> None:
-        """Much comes at once, and perhaps a snapshot behind it or right before its end."""
+        """Many entries arrive at once, perhaps with a snapshot at or just before their end."""
         for _ in range(self.dice.randint(1, 2)):
             self.some(self.other_node, 4)
             while self.consensus.publish():
@@ -206,13 +206,13 @@ class Scene:
             self.some(self.consensus.publish, 2)
 
     def look(self) -> None:
-        """Clients read what has come."""
+        """Let the clients read the replies that have arrived."""
         for client in self.clients:
             for op, reply in client.replies():
                 self.answered(op, reply)
 
     def pass_time(self, seconds: float) -> None:
-        """Let time pass, and clients look at what comes meanwhile."""
+        """Let time pass, while the clients read their replies."""
         until = self.loop.now + seconds
         while self.loop.now < until:
             self.loop.pass_time(min(TURN_SECONDS, until - self.loop.now))
@@ -223,7 +223,7 @@ class Scene:
             action()
 
     def actions(self) -> dict[Callable[[], object], float]:
-        """What may happen, and how often in this scene: some things much, some hardly ever."""
+        """The possible events and their weights in this scene. Some are common, some very rare."""
         log, dice = self.log, self.dice
         usual: list[tuple[float, Callable[[], object]]] = [
             (15, self.loop.turn),
@@ -245,12 +245,12 @@ class Scene:
         return {action: weight * dice.choice([0.3, 1, 1, 2]) for weight, action in usual}
 
     def step(self) -> None:
-        """Something happens."""
+        """Run one random event."""
         self.dice.choices(self.kinds, self.weights)[0]()
         self.look()
 
     def move(self) -> bool:
-        """Everybody does what there is to do; False when there was nothing."""
+        """Let every component do its pending work. Returns False if there was none."""
         consensus = self.consensus
         moved = [
             consensus.work(), consensus.publish(), consensus.deliver(), consensus.hear(),
@@ -261,7 +261,7 @@ class Scene:
         return any(moved)
 
     def go_on(self, seconds: float) -> None:
-        """All goes well for so long."""
+        """Run without faults for this many seconds."""
         until = self.loop.now + seconds
         while self.loop.now < until:
             self.loop.pass_time(0.01)
@@ -271,7 +271,7 @@ class Scene:
                 assert turns < 10_000, "it never comes to rest"
 
     def calm(self) -> None:
-        """Nothing is lost any more, somebody leads, and consensus asks for what was."""
+        """Stop losing messages, elect a leader, and let consensus ask for what was lost."""
         log = self.log
         log.calm = True
         while log.limbo:
@@ -279,8 +279,8 @@ class Scene:
         log.elect(self.dice.choice(["leader", "follower"]))
 
     def stop(self) -> None:
-        """The node stops, with or without its consensus process having a say."""
-        for _ in range(3):  # clients are let in, and what others sent is read: it must be answered
+        """Stop the node, with or without help from its consensus process."""
+        for _ in range(3):  # accept clients and read pending commands, which must be answered
             self.loop.turn()
         self.service.stop(5.0)
         for _ in range(800):
@@ -290,12 +290,12 @@ class Scene:
                 self.move()
             self.loop.pass_time(0.01)
         assert self.service.stopped.done()
-        for _ in range(3):  # the sockets are closed by the loop
+        for _ in range(3):  # let the loop close the sockets
             self.loop.turn()
             self.look()
 
     def close(self) -> None:
-        """Give back what the test has."""
+        """Release the scene's resources."""
         for client in self.clients:
             client.socket.close()
         self.listener.close()
@@ -305,7 +305,7 @@ class Scene:
             self.loop.turn()
 
 
-# What must hold
+# Invariants
 
 
 def all_ops(scene: Scene) -> list[Op]:
@@ -314,7 +314,7 @@ def all_ops(scene: Scene) -> list[Op]:
 
 
 def judge(scene: Scene) -> None:
-    """Every command by what it was told."""
+    """Check every command against its reply."""
     model = scene.log.model
     effects: dict[str, list[Any]] = {}
     for done in model.done:
@@ -344,7 +344,7 @@ def judge(scene: Scene) -> None:
 
 
 def judge_value(scene: Scene, op: Op) -> None:
-    """A read, or a write without a word of its own, by what the data were meanwhile."""
+    """Check a read, or a write without a token, against the values that its key had meanwhile."""
     model, (name, key) = scene.log.model, op.words[:2]
     if name in ("client",):
         assert op.reply == "OK", op
@@ -368,7 +368,7 @@ def judge_value(scene: Scene, op: Op) -> None:
 
 
 def judge_unique(scene: Scene) -> None:
-    """Numbers and elements that only one command can have been given."""
+    """Check that no two commands got the same counter value or list element."""
     seen: set[tuple[str, Any]] = set()
     for op in all_ops(scene):
         given = op.words[0] in ("incr", "lpop") and op.reply is not None and not op.code
@@ -378,7 +378,7 @@ def judge_unique(scene: Scene) -> None:
 
 
 def judge_order(scene: Scene, client: Client, effects: dict[str, list[Any]]) -> None:
-    """What one connection sent took effect in order, and its reads saw its own writes."""
+    """Check that a connection's commands took effect in order, and that it read its own writes."""
     low = 0
     reads: list[Op] = []
     for op in client.ops:
@@ -398,7 +398,7 @@ def judge_order(scene: Scene, client: Client, effects: dict[str, list[Any]]) -> 
 
 
 def judge_together(ops: list[Op], effects: dict[str, list[Any]]) -> None:
-    """The writes of a transaction took effect side by side, or none did."""
+    """Check that a transaction's writes took effect consecutively, or not at all."""
     writes = [op for op in ops if op.words[0] not in READS]
     begins = {
         effects[op.token][0].place - count if op.token in effects else None
@@ -409,7 +409,7 @@ def judge_together(ops: list[Op], effects: dict[str, list[Any]]) -> None:
 
 
 def judge_time(scene: Scene) -> None:
-    """Who is still there was answered in time."""
+    """Check that the remaining clients and all calls were answered in time."""
     for client in scene.clients:
         before = 0.0
         for op in client.ops:

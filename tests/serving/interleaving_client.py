@@ -1,4 +1,4 @@
-"""A client of `interleaving`: what it sent, when, and what it was told."""
+"""A client for `interleaving`, which records each command, its timing and its reply."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ UNANSWERED = object()
 
 
 class Op:
-    """A command, and between which places of the log it was sent and answered."""
+    """A command, and the log positions at which it was sent and answered."""
 
     def __init__(self, words: list[str], token: str, low: int, sent_at: float) -> None:
         self.words = words
-        self.token = token  # in what it writes, as in no other command
-        self.low = low  # of the log when it was sent
-        self.high = -1  # and when its answer was there
+        self.token = token  # a unique value that it writes
+        self.low = low  # the log position when it was sent
+        self.high = -1  # the log position when its reply arrived
         self.sent_at = sent_at
         self.answered_at = 0.0
         self.reply: Any = UNANSWERED
@@ -25,7 +25,7 @@ class Op:
 
     @property
     def code(self) -> str:
-        """Of the error that it was answered with."""
+        """The error code of the reply, or "" if it is not an error."""
         reply = self.reply
         return reply[1:].split()[0] if isinstance(reply, str) and reply[:1] == "-" else ""
 
@@ -36,7 +36,7 @@ class Op:
 
 
 def parsed(data: bytes) -> tuple[Any, int] | None:
-    """The first reply in it and its length; None as long as that is not whole."""
+    """The first reply in `data` and its length, or None if it is incomplete."""
     end = data.find(b"\r\n")
     if end < 0:
         return None
@@ -60,10 +60,10 @@ def parsed(data: bytes) -> tuple[Any, int] | None:
 
 
 class Client:
-    """A socket and what was sent there.
+    """A socket and the commands that were sent on it.
 
-    `open` has what is yet to be answered: an op, the reply that is sure to come, or the ops of a
-    transaction, which are answered together. `transactions` has all of these.
+    Each item in `open` awaits a reply. It is an op, a fixed reply that we expect, or the ops of a
+    transaction, which are answered together. `transactions` lists every transaction.
     """
 
     def __init__(self, address: Any) -> None:
@@ -90,7 +90,7 @@ class Client:
             self.socket.send("".join(line + "\r\n" for line in lines).encode())
 
     def replies(self) -> list[tuple[Op, Any]]:
-        """What was answered by now, in order."""
+        """The replies that have arrived, in order, each with its op."""
         with contextlib.suppress(BlockingIOError, ConnectionResetError):
             while data := self.socket.recv(1 << 16):
                 self.data += data

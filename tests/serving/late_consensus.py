@@ -1,8 +1,8 @@
-"""A consensus process that is late: everything between it and the serving side happens when told.
+"""A fake consensus process that exchanges messages with serving only when a test tells it to.
 
-As in a real node there are two pipes, each in order, a slot in which a batch lies and grows, a ring
-of bounded size, and a bell that rings only for who sleeps. What passes through one of them says
-nothing of the others. `LateLog` is the cluster behind it: its log, its leader and its snapshots.
+As in a real node, there are two ordered pipes, a slot in which a batch waits and grows, a ring of
+bounded size, and a bell that rings only for a sleeping reader. There is no ordering between these
+channels. `LateLog` is the cluster behind it, with its log, its leader and its snapshots.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ MEMBERS = [["1", "127.0.0.1:1", INCARNATION, "voter"], ["2", "127.0.0.1:2", OTHE
 
 
 class LateLog(FakeLog):
-    """What is committed, and who leads. `calm`: from now on nothing is lost."""
+    """The committed log and the current leader. Once `calm` is set, nothing is lost."""
 
     def __init__(self, dice: Random, folder: Path) -> None:
         super().__init__()
@@ -36,9 +36,9 @@ class LateLog(FakeLog):
         self.calm = False
         self.first = 1  # index of the oldest entry that is still in the log
         self.snapshot_term = 0
-        self.limbo: list[tuple[bytes, int, int, int]] = []  # batches that may come later
+        self.limbo: list[tuple[bytes, int, int, int]] = []  # batches that may arrive later
         self.owes_resend = False
-        self.others = 0  # batches of the other node
+        self.others = 0  # batches from the other node
         self.ring_bytes = dice.choice([300, 2000, 1 << 20])
         self.loss = dice.choice([0.0, 0.1, 0.3])
         self.config(MEMBERS[:1] if dice.random() < 0.5 else MEMBERS)
@@ -56,15 +56,15 @@ class LateLog(FakeLog):
     def happens(self, probability: float) -> bool:
         return self.dice.random() < probability
 
-    # What happens in the cluster
+    # Events in the cluster
 
     def config(self, members: list[list[Any]]) -> None:
-        """A membership entry."""
+        """Append a membership entry."""
         payload = _entry.packb([CLUSTER, members, [], []])
         self.append(payload, 0, kind=_entry.KIND_CONFIG)
 
     def other_node(self, *commands: list[str]) -> None:
-        """An entry of another node's clients, sometimes a copy of an older one."""
+        """Append an entry from another node's clients, and sometimes a duplicate of it."""
         batch = _entry.Batch()
         for words in commands:
             batch.add(words, 0)
@@ -80,13 +80,13 @@ class LateLog(FakeLog):
             self.model.take(record)
 
     def come_out(self) -> None:
-        """A batch that was under way somewhere reaches the leader after all."""
+        """A delayed batch reaches the leader after all."""
         if self.limbo:
             payload, count, start, batch = self.limbo.pop(self.dice.randrange(len(self.limbo)))
             self.append(payload, count, start, batch)
 
     def elect(self, role: str = "") -> None:
-        """A new term, in which this node is `role` ("": nobody leads yet)."""
+        """Start a new term in which this node has `role`. With "", there is no leader yet."""
         self.term += 1
         addr = "" if not role else "127.0.0.1:1" if role == "leader" else "127.0.0.1:2"
         leader = "" if not role else "1" if role == "leader" else "2"
@@ -97,7 +97,7 @@ class LateLog(FakeLog):
             self.consensus.tell_role()
 
     def install(self) -> None:
-        """This node's consensus gets a snapshot, since the log behind it is gone elsewhere."""
+        """This node receives a snapshot, because its peers have discarded the log before it."""
         done = self.snapshot_index if self.consensus is None else self.consensus.published or 0
         last = len(self.records)
         if last <= max(done, self.snapshot_index):
@@ -109,18 +109,18 @@ class LateLog(FakeLog):
         self.first = index + 1
 
     def newest(self, path: str, index: int) -> None:
-        """The newest snapshot on this node's disk."""
+        """Record the newest snapshot on this node's disk."""
         self.snapshot_path, self.snapshot_index = path, index
         self.snapshot_term = self.model.states[index].term
 
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
-        """Time goes on."""
+        """Ignored by this fake."""
 
     def attend(self, is_so: bool) -> None:
-        """Everything is told at once here."""
+        """Ignored, since this fake never holds back notifications."""
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
-        """The serving side wrote one: it must be what the log makes at that entry."""
+        """Assert that a snapshot written by serving matches the model at that entry."""
         meta = verify_snapshot(path)
         state = self.model.states[index]
         assert (meta.index, meta.term, term) == (index, state.term, state.term)
@@ -136,7 +136,7 @@ class LateLog(FakeLog):
 
 
 class LateConsensus(FakeConsensus):
-    """Between `work`, `publish` and `deliver` it does nothing."""
+    """Does nothing except when `work`, `publish` or `deliver` is called."""
 
     log: LateLog
 
@@ -145,11 +145,11 @@ class LateConsensus(FakeConsensus):
         self.outbox: deque[Callable[[], None]] = deque()
         self.slot: tuple[int, int, list[int], list[bytes]] | None = None
         self.unread = 0  # batches in the inbox
-        self.answers: deque[bytes] = deque()  # of reads, for the ring
+        self.answers: deque[bytes] = deque()  # read answers waiting for the ring
         self.is_rung = self.is_ready = False
         super().__init__(log, loop, events)
         self.inbox.append((self._begin, ()))
-        loop.ready.pop()  # the base class would be ready by itself
+        loop.ready.pop()  # keep the base class from becoming ready by itself
 
     def _begin(self) -> None:
         log = self.log
@@ -191,10 +191,10 @@ class LateConsensus(FakeConsensus):
         self.inbox.append((self._applied, (index,)))
 
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
-        """Time goes on."""
+        """Ignored by this fake."""
 
     def attend(self, is_so: bool) -> None:
-        """Everything is told at once here."""
+        """Ignored, since this fake never holds back notifications."""
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
         self.inbox.append((self.log.snapshot_taken, (path, index, term)))
@@ -205,10 +205,10 @@ class LateConsensus(FakeConsensus):
     def shutdown(self) -> None:
         self.inbox.append((self.end, ("ended in order",)))
 
-    # By hand
+    # Called by tests
 
     def work(self) -> bool:
-        """Take what lies in the slot, or one message."""
+        """Process the batch in the slot, or else one message."""
         if self.dead:
             return False
         if self.slot is not None and self.is_ready:
@@ -263,7 +263,7 @@ class LateConsensus(FakeConsensus):
             super().applied(index)
 
     def pump(self) -> None:
-        """Of the base class: here only `publish` publishes."""
+        """Does nothing here, because only `publish` publishes."""
 
     def _requested(self, request_id: int, name: str) -> None:
         value: Any = {"members": []} if name == "status" else True
@@ -276,7 +276,7 @@ class LateConsensus(FakeConsensus):
         used = sum(map(len, self.queue)) + sum(map(len, self.held))
         if self.dead or self.published is None or used > log.ring_bytes:
             return False
-        may_overtake = bool(self.answers) and log.happens(0.3)  # what it may read is to come
+        may_overtake = bool(self.answers) and log.happens(0.3)  # a read may precede its entries
         if self.published < len(log.records) and not may_overtake:
             if self.published + 1 < log.first:
                 if self.named:
@@ -306,14 +306,14 @@ class LateConsensus(FakeConsensus):
         return True
 
     def deliver(self) -> bool:
-        """The serving side reads one message; the end of the pipe is the last one."""
+        """The serving side reads one message. EOF on the pipe counts as the last message."""
         if not self.outbox:
             return False
         self.outbox.popleft()()
         return True
 
     def tell_role(self) -> None:
-        """Say who leads; then what may have been lost is asked for."""
+        """Announce the leader, and then usually ask for batches that may have been lost."""
         role = self.log.role
         if not self.is_ready or self.dead:
             return
@@ -322,18 +322,18 @@ class LateConsensus(FakeConsensus):
             self.resend()
 
     def resend(self) -> None:
-        """Ask for what is under way."""
+        """Ask the serving side to resend everything in flight."""
         if self.is_ready and not self.dead:
             self.log.owes_resend = False
             self.outbox.append(lambda: self.events.resend())
 
     def say(self, message: Callable[[Events], None]) -> None:
-        """Anything else, in order."""
+        """Queue any other message for the serving side, in order."""
         if not self.dead:
             self.outbox.append(lambda: message(self.events))
 
     def end(self, how: str = "killed by signal 9") -> None:
-        """The process ends; what it said is still heard, what it was told is not."""
+        """Kill the process. What it sent is still delivered, but its inbox is lost."""
         if not self.dead:
             self.dead = True
             self.outbox.append(lambda: self.events.ended(how))

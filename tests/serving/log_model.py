@@ -1,7 +1,7 @@
-"""What a log makes of the data, told a second time and as simply as possible.
+"""A minimal, independent model of how a log changes the data.
 
-It knows sessions, members, time and a few commands, and keeps what the data were behind every
-entry and every command; nothing here is shared with the product but how records are encoded.
+It knows sessions, members, time and a few commands, and keeps the state after every entry and every
+command. It shares only the record encoding with the product.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from pyraft_fast.worker.data.codes import freeze
 from pyraft_fast.worker.types import RedisList
 
 CLUSTER = 9
-UNKNOWN = "nosuchcommand"  # what no node here has a handler for
+UNKNOWN = "nosuchcommand"  # no node in these tests has a handler for it
 
 
 class State(NamedTuple):
-    """The data behind an entry."""
+    """The state after an entry."""
 
     data: dict[str, Any]
     deadlines: dict[str, int]
@@ -27,11 +27,11 @@ class State(NamedTuple):
     membership: bytes
     term: int
     time_ms: int
-    place: int  # commands that took effect up to there
+    place: int  # the number of commands that have taken effect
 
 
 class Done(NamedTuple):
-    """A command that took effect: where, and what it answered."""
+    """A command that took effect, with its place and its reply."""
 
     place: int
     words: tuple[str, ...]
@@ -56,7 +56,7 @@ class LogModel:
         return len(self.states) - 1
 
     def take(self, record: bytes) -> None:
-        """The next entry."""
+        """Apply the next entry."""
         head = _entry.header(record)
         assert head.index == self.index + 1
         for key in [key for key, due in self.deadlines.items() if due <= head.time_ms]:
@@ -133,7 +133,7 @@ class LogModel:
         return int(old is not None)
 
     def values(self, key: str, low: int, high: int) -> list[Any]:
-        """What `key` was at any place from `low` to `high`."""
+        """All values that `key` had from place `low` to place `high`."""
         found = []
         for place, value in self.history[key]:
             if place > high:
@@ -144,7 +144,7 @@ class LogModel:
         return found
 
     def write_snapshot(self, path: str, index: int) -> None:
-        """The file another node would have written of it."""
+        """Write the snapshot that another node would have taken at `index`."""
         state = self.states[index]
         meta = Meta(
             CLUSTER, index, state.term, state.time_ms, state.membership, state.sessions,

@@ -1,4 +1,4 @@
-"""Rows of a host without a running node."""
+"""Dispatch table rows for a host that has no running node."""
 
 from __future__ import annotations
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-SECONDS = 60.0  # after which what a test waits for will not come
+SECONDS = 60.0  # timeout for anything that a test waits for
 
 
 class Recorder(asyncio.Protocol):
@@ -29,7 +29,7 @@ class Recorder(asyncio.Protocol):
 
 
 class World:
-    """A loop that runs only while somebody waits for something."""
+    """A loop that runs only while a test waits for something."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
@@ -40,21 +40,21 @@ class World:
         self.loop.run_until_complete(self.wait(condition))
 
     async def wait(self, condition: Callable[[], Any]) -> None:
-        """The same where the loop runs already."""
+        """Like `run_until`, for use inside the running loop."""
         deadline = time.monotonic() + SECONDS
         while not condition():
             assert time.monotonic() < deadline, "it does not come"
             await asyncio.sleep(0)
 
     def run_a_while(self) -> None:
-        """Let everything happen that is due."""
+        """Run all pending callbacks."""
         for _ in range(10):
             self.loop.run_until_complete(asyncio.sleep(0))
 
 
 @contextmanager
 def world_on(new_loop: Callable[[], asyncio.AbstractEventLoop]) -> Iterator[World]:
-    """A world, and the end of it all afterwards."""
+    """Yield a World, then close its loop and sockets."""
     loop = new_loop()
     world = World(loop)
     try:

@@ -1,4 +1,4 @@
-"""The client port: who is let in, and what happens when there is no room."""
+"""The client port: which connections it accepts, and what it does when resources run out."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def world(request: pytest.FixtureRequest) -> Iterator[World]:
 
 
 class Port:
-    """A client port, what it made, and how to come in."""
+    """A client port, the protocols that it created, and its address."""
 
     def __init__(self, world: World, listener: Any) -> None:
         self.world = world
@@ -46,7 +46,7 @@ class Port:
         return client
 
     def serves(self, client: socket.socket) -> bool:
-        """Whether what a client sends arrives."""
+        """Whether data from this client arrive."""
         client.sendall(b"hello")
         self.world.run_until(lambda: any(one.got == b"hello" for one in self.made))
         (served,) = [one for one in self.made if one.got == b"hello"]
@@ -55,7 +55,7 @@ class Port:
 
 
 class Listener:
-    """A listening socket whose `accept` fails first."""
+    """A listening socket whose first calls to `accept` fail."""
 
     def __init__(self, sock: socket.socket, failures: list[int]) -> None:
         self.sock = sock

@@ -1,4 +1,4 @@
-"""What nodes agree on: pure rules."""
+"""The pure rules for what nodes agree on."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Consensus is told whether clients wait here for what other nodes' clients write."""
+"""Serving tells consensus whether its clients are waiting for writes made on other nodes."""
 
 from __future__ import annotations
 

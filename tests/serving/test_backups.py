@@ -1,4 +1,4 @@
-"""Backups that clients fetch from a node, at their own pace or not at all."""
+"""Clients fetch backups from a node at their own pace, or abandon them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pyraft_fast.serving.snapshots.backups import IDLE_SECONDS, Backups
 
 
 class Clock:
-    """A loop whose time passes by hand."""
+    """A loop whose clock is advanced by hand."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -64,7 +64,7 @@ def test_a_backup_is_read_though_its_file_is_gone(tmp_path: Path) -> None:
     path.unlink()
     total = SNAPSHOT_CHUNK_BYTES + 3
     assert world.read(name, 0) == [total, bytes(SNAPSHOT_CHUNK_BYTES)]
-    for _ in range(3):  # who is slow but there keeps it
+    for _ in range(3):  # a slow but active client keeps its backup
         world.clock.pass_by(IDLE_SECONDS - 1)
         assert world.read(name, SNAPSHOT_CHUNK_BYTES) == [total, b"end"]
     assert world.read(name, total) == [total, b""]
@@ -81,7 +81,7 @@ def test_who_does_not_come_back_leaves_nothing_open(tmp_path: Path) -> None:
     assert open_files() == before + 1
     world.clock.pass_by(IDLE_SECONDS)
     assert open_files() == before
-    world.wanted[1].set(str(path))  # it is written when its client has left
+    world.wanted[1].set(str(path))  # finished after its client has left
     assert open_files() == before
     assert isinstance(world.read(names[1], 0), CommandError)
     assert isinstance(world.begin(), str)

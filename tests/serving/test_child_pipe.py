@@ -1,4 +1,4 @@
-"""The serving side knows what of its pipe the consensus process has not read yet."""
+"""The serving side knows whether the consensus process has read everything in its pipe."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ BATCH = bytes(SLOT_BYTES + 1)  # too large for the slot
 
 
 class Ends:
-    """A pipe and a ring, with the test in the place of the consensus process."""
+    """A pipe and a ring, with the test acting as the consensus process."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         ours, self.theirs = socket.socketpair()
@@ -45,14 +45,14 @@ class Ends:
         self.serving = ConsensusChild(settings, 0, 0, loop, events)
 
     def is_rung(self) -> bool:
-        """Whether the bell has rung since the last look."""
+        """Whether the bell has rung since the last check."""
         try:
             return os.eventfd_read(self.bell) > 0
         except BlockingIOError:
             return False
 
     def read(self) -> int:
-        """Take all that lies in the pipe, and say so."""
+        """Drain the pipe, and report that through the ring."""
         count = 0
         while True:
             try:
@@ -103,7 +103,7 @@ def test_a_batch_in_the_slot_is_told_of_once(ends: Ends) -> None:
     assert ends.slot.take() == (1, 1, 2, b"onetwo")
     assert not ends.serving.add(1, b"three")
     assert ends.serving.propose(1, 2, 1, b"three")
-    assert not ends.is_rung()  # who takes has not found the slot empty
+    assert not ends.is_rung()  # the reader has not yet found the slot empty
     assert ends.read() == 0
 
 

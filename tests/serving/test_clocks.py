@@ -1,4 +1,4 @@
-"""Which time it is: what wall clocks say together, and what a leader makes of it."""
+"""The cluster's time: what the majority of wall clocks say, and how a leader uses that."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_what_a_majority_says(shifts: dict[str, int], voters: int, said: int | N
 
 @given(st.lists(st.integers(-HOUR, HOUR), min_size=1, max_size=7), st.integers(-5, 5))
 def test_one_wrong_clock_decides_nothing(right: list[int], spread: int) -> None:
-    """Whatever less than half of the clocks say."""
+    """A minority of clocks has no effect, whatever they say."""
     shifts = {str(at): spread * at for at in range(len(right) + 1)}
     wrong = {f"wrong {at}": value for at, value in enumerate(right)}
     said = majority_shift({**shifts, **wrong}, len(shifts) + len(wrong))
@@ -46,7 +46,7 @@ def test_one_wrong_clock_decides_nothing(right: list[int], spread: int) -> None:
 
 
 class Leader:
-    """`Clocks` of a leader, and what it does."""
+    """A leader's `Clocks`, and a record of its actions."""
 
     def __init__(self, others: dict[str, int], **status: Any) -> None:
         self.store = SimpleNamespace(level=2, shift_ms=0, now_ms=1)
@@ -110,7 +110,7 @@ def test_at_level_1_the_leader_goes_by_its_wall_clock() -> None:
 
 
 def test_nodes_that_have_yet_to_hear_of_the_clusters_time_do_not_count() -> None:
-    """In a cluster that was just founded most may be like that: their log's clock is near 0."""
+    """In a new cluster this may be true of most nodes, whose log clock is still near 0."""
     leader = Leader({"2": 1_800_000_000_000, "3": 1_800_000_000_005})
     assert leader.clocks.is_settled and not leader.shifts
     assert not leader.warned

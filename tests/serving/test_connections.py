@@ -1,4 +1,4 @@
-"""Connection commands, authentication, limits and the ends of connections."""
+"""Connection commands, authentication, limits and disconnects."""
 
 from __future__ import annotations
 
@@ -188,7 +188,7 @@ def test_too_many_clients_are_told(tmp_path: Path) -> None:
 def test_a_client_that_does_not_read_is_paused_then_cut(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Reads stop being executed while output waits; writes cannot be held back, so they cut."""
+    """Reads pause while output is pending. Writes cannot pause, so the client is disconnected."""
     monkeypatch.setattr(bounds, "output_bytes_max", 256 * 1024)
     monkeypatch.setattr(bounds, "output_bytes_pause", 64 * 1024)
     with running(tmp_path) as node, node.client() as client, node.client() as lazy:

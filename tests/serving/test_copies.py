@@ -1,4 +1,4 @@
-"""What a caller in the node's own process passes or is given is his own, never what is stored."""
+"""Values that an in-process caller passes or receives never alias the stored data."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ VALUES: tuple[Any, ...] = (
 
 
 def contents(value: Any) -> list[Any]:
-    """All that lies in a value, at any depth."""
+    """A value and everything nested in it."""
     inner = value.values() if isinstance(value, dict) else value
     parts = list(inner) if isinstance(value, (dict, list, tuple, RedisList)) else []
     return [value, *(one for part in parts for one in contents(part))]

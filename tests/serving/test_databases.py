@@ -1,4 +1,4 @@
-"""Databases as Redis has them, the same on every node, and nobody in database 0 by mistake."""
+"""Databases work as in Redis and match on every node. No client lands in database 0 by mistake."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ READS = [
 
 
 def scene(dice: random.Random, steps: int, clients: int) -> Iterator[tuple[int, str]]:
-    """Who sends what next."""
+    """Yield random pairs of client number and command."""
 
     def line(lines: list[str]) -> str:
         return dice.choice(lines).format(n=dice.randrange(100), d=dice.randrange(4), e=2)
@@ -65,7 +65,7 @@ def state(node: FakeNode) -> Any:
 def test_answers_are_those_of_redis_and_all_nodes_have_the_same_data(
     tmp_path: Path, redis_client: Any, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Watching, "second_passed", lambda self: None)  # no entries of its own
+    monkeypatch.setattr(Watching, "second_passed", lambda self: None)  # so it logs no entries
     redis_client.flushall()
     port = redis_client.connection_pool.connection_kwargs["port"]
     log = FakeLog()
@@ -90,7 +90,7 @@ def test_answers_are_those_of_redis_and_all_nodes_have_the_same_data(
 
 def test_who_is_refused_a_database_does_not_go_on_in_database_0(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
-        client.ask("SET k v", "GET k")  # the connection knows GET from here on
+        client.ask("SET k v", "GET k")  # the connection has now cached GET
         for refused in ("SELECT 16", "SELECT -1", "SELECT x", "SELECT", "SELECT 1 2"):
             answers = client.ask(refused, "GET k", "FLUSHDB", "WATCH k", "PING")
             assert [answer[:1] for answer in answers] == ["-", "-", "-", "-", "P"]

@@ -1,4 +1,4 @@
-"""The judge of digests: machines with a track and a judge each, that hear each other or not."""
+"""The digest judge, tested on fake nodes that may or may not receive each other's reports."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ PAIRS = st.lists(st.tuples(WORDS, WORDS), max_size=5)
 
 
 class Machine:
-    """A node's track and judge; `do` applies an entry whose handlers left `value` behind."""
+    """A node's track and judge. `do` applies an entry whose handlers stored `value`."""
 
     def __init__(self, nid: str, mode: str = ALL, voters: str = "123", learners: str = "") -> None:
         self.store = Store()
@@ -168,7 +168,7 @@ def test_a_lost_report_shows_in_the_sums() -> None:
     odd.hear(one, two)
     for machine, value in ((one, "b"), (two, "b"), (odd, "c")):
         machine.do(value)
-        machine.report()  # which nobody gets
+        machine.report()  # which is lost
         machine.do("a")
     odd.hear(one, two)
     verdict = odd.judge.verdict()

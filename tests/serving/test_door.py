@@ -1,4 +1,4 @@
-"""No client gets further than the newest users allow, from the first moment of a node's life."""
+"""From the moment a node starts, no client can do more than the latest user rules allow."""
 
 import pytest
 
@@ -15,7 +15,7 @@ FORBIDDEN = (
 
 
 def locked_log(folder):
-    """The log of a cluster that was open at first. `folder` gets the files of a member."""
+    """The log of a cluster that started open and was then locked. `folder` gets a node's files."""
     log = FakeLog()
     with running(folder, log) as node, node.client() as client:
         assert client.ask("set salary 1", *LOCK) == ["OK"] * 3
@@ -23,7 +23,7 @@ def locked_log(folder):
 
 
 def withhold(log, role):
-    """Let the next node start without the log; returns what makes it catch up."""
+    """Make the next node start without the log. Returns a function that lets it catch up."""
     records, log.records, log.role, log.answer_reads = log.records, [], role, False
 
     def catch_up(node):

@@ -1,4 +1,4 @@
-"""Keyspace notifications on one node: when they come, and that nobody pays who does not ask."""
+"""Keyspace notifications on one node: when they are sent, and that they are free when unused."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_a_key_may_be_called_like_an_option(tmp_path: Path) -> None:
 def test_what_cannot_be_told_makes_no_command_fail(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Else a script would end in its middle on this node alone."""
+    """Otherwise a script would stop halfway on this node only."""
 
     def fail(look: events.Look, reply: Any) -> Iterator[events.Event]:
         yield events.GENERIC, "del", look.words[99]
@@ -94,7 +94,7 @@ def test_misses_are_told_on_the_node_that_was_read(tmp_path: Path) -> None:
 
 
 def run_by_the_log(node: FakeNode, client: Client) -> Any:
-    """What runs for a SET of the log."""
+    """The function that runs for a SET in the log."""
     client.ask("SET a 1")
     return service(node).shard.rows.logged["SET"].function
 
@@ -106,7 +106,7 @@ def test_without_listeners_the_handler_runs_as_it_is(tmp_path: Path) -> None:
         client.ask("CONFIG SET notify-keyspace-events KEA")
         assert run_by_the_log(node, client) is not strings.do_set
         ear.ask("PUNSUBSCRIBE *", "PUNSUBSCRIBE", "PSUBSCRIBE news.*", "SUBSCRIBE a")
-        assert run_by_the_log(node, client) is strings.do_set  # nobody hears it
+        assert run_by_the_log(node, client) is strings.do_set  # no subscriber matches
         ear.ask("SUBSCRIBE __keyspace@0__:a")
         assert run_by_the_log(node, client) is not strings.do_set
         ear.close()
@@ -117,7 +117,7 @@ def test_the_program_may_choose_the_classes(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client, node.client() as ear:
         ear.ask(KEY_EVENTS)
         change_settings(node.settings, {"notify-keyspace-events": "EA"})
-        node.engine.submit(["get", "a"]).get(5)  # runs behind the change
+        node.engine.submit(["get", "a"]).get(5)  # runs after the change
         client.ask("SET a 1")
         assert heard(ear, 1) == ["set a"]
 

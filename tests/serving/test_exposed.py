@@ -1,4 +1,4 @@
-"""What a node says of itself when others can reach it, and whom protected mode keeps out."""
+"""What a node reports when it is reachable from outside, and which clients protected mode bars."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ LEADER = RoleFact("leader", 2, "1", "127.0.0.1:1", True)
 
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Answers are given up after 0.2 s."""
+    """Make commands time out after 0.2 s."""
     for module in (propose, reads):
         monkeypatch.setattr(module, "ANSWER_SECONDS", 0.2)
 
@@ -224,7 +224,7 @@ def test_back_pressure_stops_reading_and_loses_nothing(
 
 
 def asked_at_once(node: FakeNode, count: int, *words: str) -> list[Any]:
-    """Futures of as many commands, all sent before the loop looks at the first one."""
+    """Submit a command `count` times before the loop sees the first. Returns the futures."""
     held = threading.Event()
     loop = node.engine._loop
     assert loop is not None

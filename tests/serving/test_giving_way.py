@@ -1,4 +1,4 @@
-"""Between records that nobody waits for others may have the processor, but not most of it."""
+"""Between records that no client awaits, the applier yields the CPU, but not most of the time."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pyraft_fast.serving.replica.timing import Stopwatch
 
 
 class Processor:
-    """A clock, and how long whoever gives way is without the processor."""
+    """A fake clock and CPU. `away` is how long each yield lasts."""
 
     def __init__(self) -> None:
         self.now = 100.0
@@ -49,7 +49,7 @@ def applier_of(
 
 
 def run(applier: Applier, processor: Processor, seconds: float) -> int:
-    """How often it gives way while it works for so long."""
+    """Count how often the applier yields during this many seconds of work."""
     before, worked = processor.yields, 0.0
     while worked < seconds:
         processor.now += RUN_SECONDS / 10

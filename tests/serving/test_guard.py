@@ -1,4 +1,4 @@
-"""The guard in a node whose peers are made up: what leaves it, and what it says at its end."""
+"""The guard in a node with fake peers: what it sends, and what it says when it stops the node."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ MEMBERS = Membership(
 
 
 def of_three(log: FakeLog) -> None:
-    """Make the log that of a cluster of nodes 1, 2 and 3; the node under test is 1."""
+    """Make nodes 1, 2 and 3 the members in this log. The node under test is 1."""
     log.append(MEMBERS, 0, kind=_entry.KIND_CONFIG)
 
 
@@ -32,7 +32,7 @@ def hear(node: FakeNode, nid: str, note: Report | Ask | Answer) -> None:
 
 
 def twin(node: FakeNode, wrong: bool = False) -> Report:
-    """What another node would tell; with other data if `wrong`."""
+    """The report that a peer would send. With `wrong`, that peer has different data."""
     guard = service(node).shard.guard
     track = guard.track
     every = track.all

@@ -1,4 +1,4 @@
-"""Errors that come from a handler's work say which handler that was."""
+"""Errors that a handler causes name that handler."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.serving.fake import running
 
 
 class Thing:
-    """What has no form in RESP."""
+    """A value that RESP cannot represent."""
 
 
 def nested() -> Any:
@@ -71,7 +71,7 @@ def test_so_do_writes_that_change_nothing(tmp_path: Path) -> None:
 
     with running(tmp_path) as node, node.client() as client:
         node.worker.handler["take"] = [do_take, "we", 0, 0]
-        client.ask("TAKE")  # looked up
+        client.ask("TAKE")  # so that its row is cached
         node.in_loop(lambda: setattr(rows(node)["TAKE"], "idle_score", 40))
         assert client.ask("TAKE") == "-ERR handler 'take' returned a Thing, which has no RESP form"
 

@@ -1,4 +1,4 @@
-"""Writes that change nothing: answered without the log, and as the log would have answered."""
+"""Writes that change nothing bypass the log, and get the same reply as they would through it."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def rows(node: FakeNode) -> dict[str, Any]:
 
 
 def look_again(node: FakeNode) -> None:
-    """However seldom that was worth it."""
+    """Make the node check for idle writes again, however rarely that has paid off."""
     for row in rows(node).values():
         row.idle_rest, row.idle_score = 0, 48
 
@@ -124,7 +124,7 @@ def test_who_writes_and_leaves_meant_it(tmp_path: Path) -> None:
         client.send("SADD s b")
         eventually(lambda: log.reads)
         client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        client.close()  # a reset, not an orderly end
+        client.close()  # a reset, not a clean close
         log.answer_reads = True
         eventually(lambda: other.ask("SCARD s") == 2)
 
@@ -188,7 +188,7 @@ def test_what_is_due_is_not_there_any_more(tmp_path: Path) -> None:
 
 
 def test_a_round_that_finds_other_data_makes_it_a_write(tmp_path: Path) -> None:
-    """Another node's write is committed between the look and the end of the round."""
+    """Another node's write commits between the idle check and the end of the round."""
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k 1", "SETNX k 0", "LPOP l")
@@ -275,7 +275,7 @@ def test_a_look_that_fails_is_reported_and_the_log_decides(tmp_path: Path) -> No
 
 
 def expected(data: dict[str, Any], words: list[str]) -> Any:
-    """What Redis answers, with these few commands."""
+    """A model of Redis' replies to these few commands."""
     name, key = words[0], words[1]
     if name == "SETNX":
         return 0 if key in data else data.update({key: words[2]}) or 1

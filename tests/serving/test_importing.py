@@ -1,4 +1,4 @@
-"""What a backup's deadlines become in the cluster that begins with it."""
+"""What happens to a backup's deadlines in a cluster that is started from it."""
 
 from pyraft_fast.serving.process.restoring import import_snapshot
 from pyraft_fast.settings import Settings

@@ -1,9 +1,9 @@
-"""Whatever happens to a node in whatever order: data, answers and log stay in step.
+"""A node's data, replies and log stay consistent, whatever happens in whatever order.
 
-Each seed is one order of clients' commands, other nodes' entries, changes of leader, lost and
-repeated batches and reads, deaths of the consensus process, snapshots that are loaded, written and
-installed, and the end of the node. PYRAFT_FAST_INTERLEAVINGS=20000 runs as many seeds, and
-PYRAFT_FAST_INTERLEAVING=4711 one.
+Each seed gives one order of client commands, other nodes' entries, leader changes, lost and
+repeated batches and reads, deaths of the consensus process, snapshots being loaded, written and
+installed, and the node's shutdown. PYRAFT_FAST_INTERLEAVINGS=20000 runs that many seeds, and
+PYRAFT_FAST_INTERLEAVING=4711 runs that one seed.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ STEPS = 300
 
 
 def check_rest(scene: Scene) -> None:
-    """All is said and done, and the data are what the log says."""
+    """Assert that everything has been answered, and that the data match the log."""
     service, model = scene.service, scene.log.model
     assert scene.node.failures == []
     for client in scene.clients:
@@ -45,7 +45,7 @@ def check_rest(scene: Scene) -> None:
 
 
 def check_end(scene: Scene) -> None:
-    """The node has stopped: nobody waits any more."""
+    """Assert that no client or caller is still waiting after the node has stopped."""
     for future in [*(future for _, future in scene.calls), *scene.asked]:
         assert future.done(), future.cmd
     for client in scene.clients:
@@ -56,7 +56,7 @@ def check_end(scene: Scene) -> None:
 
 
 def settle(scene: Scene) -> None:
-    """All goes well again, so everything is answered and taken up soon, and new commands are."""
+    """End the faults. The node must soon catch up, and answer both pending and new commands."""
     scene.calm()
     scene.go_on(2.0)
     check_rest(scene)
@@ -74,12 +74,12 @@ def settle(scene: Scene) -> None:
 
 
 def fail(scene: Scene, how: str) -> None:
-    """The node cannot go on; until it stops it carries out nothing more and writes no snapshot."""
+    """Make the node fail. Until it stops, it must run no more commands and write no snapshot."""
     for number in range(STEPS):
         if scene.node.failures:
             break
         scene.step()
-        if how == "lack" and number % 3 == 0:  # of a handler: the first half of the entry is done
+        if how == "lack" and number % 3 == 0:  # a handler is missing halfway through an entry
             scene.log.other_node(*[["incr", "c0"]] * 5)
             scene.log.other_node(["set", "k0", "lack"], [UNKNOWN])
         elif how == "fatal" and number % 10 == 0:
@@ -95,7 +95,7 @@ def fail(scene: Scene, how: str) -> None:
 
 
 def run(seed: int, folder: Path, patch: pytest.MonkeyPatch) -> Scene:
-    """One order of everything."""
+    """Run the interleaving for one seed."""
     scene = Scene(seed, folder, patch)
     try:
         ending = scene.dice.choice(["settle"] * 6 + ["stop", "stop", "fatal", "lack"])

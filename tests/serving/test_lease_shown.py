@@ -1,4 +1,4 @@
-"""Lease reads that ask nobody: when the lease that shows in the shared memory is good enough."""
+"""When the lease in shared memory is enough to serve a read without asking consensus."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ def test_a_read_by_the_lease_that_shows_asks_nobody(tmp_path: Path) -> None:
         assert log.by_lease == []
         clock.pass_ms(1)
         assert client.ask("GET k") == "1"
-        assert log.by_lease == [True]  # it has ended
+        assert log.by_lease == [True]  # the lease has expired
 
 
 @pytest.mark.parametrize("missing", [1, -1])
 def test_a_lease_covers_what_is_applied_and_no_more(tmp_path: Path, missing: int) -> None:
-    """Behind it something is not applied; before it nobody knows what else is committed."""
+    """With a higher lease index, entries are unapplied. With a lower one, more may be committed."""
     log = FakeLog()
     with running(tmp_path, log, reads="lease") as node, node.client() as client:
         client.ask("SET k 1")

@@ -154,14 +154,14 @@ def test_by_default_a_snapshot_also_waits_for_a_log_that_is_worth_it(
         client.ask(*["SET k " + 40_000 * "x"] * 3)
         eventually(lambda: log.snapshots)
         assert writer.last_bytes == os.path.getsize(log.snapshots[0][0])
-        monkeypatch.setattr(snapshot, "LOG_COMMANDS_MAX", 60)  # which take long to carry out again
+        monkeypatch.setattr(snapshot, "LOG_COMMANDS_MAX", 60)  # these would be slow to replay
         client.ask(*["INCR n"] * 70)
         assert not writer.busy and len(log.snapshots) == 1, "to load the data takes longer"
         monkeypatch.setattr(snapshot, "ITEM_BYTES", 1000)
         client.ask(*["INCR n"] * 70)
         eventually(lambda: len(log.snapshots) == 2)
         monkeypatch.setattr(snapshot, "LOG_COMMANDS_MAX", 10_000)
-        monkeypatch.setattr(common, "CONF_LOG_MAX", 60)  # somebody's choice: by commands alone
+        monkeypatch.setattr(common, "CONF_LOG_MAX", 60)  # if the user sets it, only commands count
         client.ask(*["INCR n"] * 70)
         eventually(lambda: len(log.snapshots) == 3)
 
@@ -194,7 +194,7 @@ def test_a_few_large_values_make_a_log_long_enough(
 def test_the_log_never_forgets_what_no_snapshot_holds(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """However small the entries are: past so many, the oldest could not be found any more."""
+    """This holds for tiny entries too: beyond that count, the oldest could not be located."""
     log = FakeLog()
     monkeypatch.setattr(snapshot, "SNAPSHOT_ENTRIES_MAX", 20)
     with running(tmp_path, log) as node, node.client() as client:
@@ -276,7 +276,7 @@ def test_a_snapshot_is_written_when_consensus_lacks_one(tmp_path: Path) -> None:
 def test_a_writing_process_that_is_killed_leaves_nothing_behind(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As for want of memory; each attempt has a name of its own."""
+    """For example, it may run out of memory. Each attempt uses a different file name."""
     write = snapshot.write_snapshot
 
     def die(path: str, meta: Any, items: Any, look: Any) -> None:
@@ -351,7 +351,7 @@ def test_a_node_starts_from_its_snapshot_and_the_log_behind_it(tmp_path: Path) -
 def test_an_installed_snapshot_replaces_the_data(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, slice_seconds: float
 ) -> None:
-    """At once, and in many slices with nothing in the ring behind it meanwhile."""
+    """The snapshot loads in one slice, or in many while the ring holds nothing after it."""
     monkeypatch.setattr(shard, "SLICE_SECONDS", slice_seconds)
     log = FakeLog()
     with running(tmp_path / "a", log) as node, node.client() as client:

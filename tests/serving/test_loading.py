@@ -1,4 +1,4 @@
-"""What else may happen while a snapshot is being loaded, and to what waits when the node ends."""
+"""Events while a snapshot is loading, and what happens to waiting commands when the node stops."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def file(tmp_path: Path) -> str:
 
 @pytest.fixture
 def may_end(monkeypatch: pytest.MonkeyPatch) -> threading.Event:
-    """A load takes one slice after the other, and does not come to its end before this is set."""
+    """Make loads yield slice after slice, and not finish until the returned event is set."""
     event = threading.Event()
     load = Applier.load
 
@@ -49,7 +49,7 @@ def may_end(monkeypatch: pytest.MonkeyPatch) -> threading.Event:
 
 
 def install(node: FakeNode, file: str, *before: list[str]) -> None:
-    """Let entries come, a snapshot right behind them, and look at the ring once."""
+    """Publish some entries with a snapshot right after them, and drain the ring once."""
 
     def come() -> None:
         log, consensus = node.log, node.consensus()
@@ -65,7 +65,7 @@ def install(node: FakeNode, file: str, *before: list[str]) -> None:
 
 
 def test_keys_keep_their_order_and_deadlines(tmp_path: Path, may_end: threading.Event) -> None:
-    """Texts without a deadline are loaded together, the others one by one."""
+    """Strings without a deadline are loaded in bulk, and other keys one by one."""
     path, due = str(tmp_path / f"raft_1_1_{INDEX}.dat"), 2**45
     kinds = [(PLAIN, "text", None), (PLAIN, "text", due), (LIST, ["a", "b"], None)]
     items = [(f"key:{n}", *kinds[n % 7 % 3 if n < 500 else 0]) for n in range(1500)]
@@ -106,7 +106,7 @@ def test_no_snapshot_is_written_of_an_entry_that_failed(tmp_path: Path) -> None:
 def test_what_was_in_a_snapshot_is_not_counted_off_what_came_behind_another_one(
     tmp_path: Path, file: str
 ) -> None:
-    """The first one was begun before the other was loaded, and is done behind that."""
+    """The first snapshot is started before the second is loaded, and finishes after that."""
     with running(tmp_path / "node") as node:
 
         def come() -> None:
@@ -161,6 +161,6 @@ def test_an_answer_on_hold_is_given_up_when_the_node_stops(tmp_path: Path) -> No
     with running(tmp_path, log, digests="all") as node:
         write: Any = node.engine.submit(["SET", "k", "1"])
         eventually(lambda: node.engine.applied_index == 2)
-        assert not write.done()  # nobody says that it has the same
+        assert not write.done()  # no peer confirms that it has the same data
     with pytest.raises(Uncertain):
         write.get(0)

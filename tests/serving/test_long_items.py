@@ -1,4 +1,4 @@
-"""A snapshot of long values is loaded in steps, each of them short."""
+"""A snapshot with long values is loaded in short steps."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ MAKERS = {
 
 @pytest.fixture(autouse=True)
 def short(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Steps are short."""
+    """Make the steps short."""
     monkeypatch.setattr(parts, "STEP_BYTES", 1000)
     monkeypatch.setattr(parts, "STEP_ELEMENTS", STEP)
     monkeypatch.setattr(codes, "STEP_VALUES", 2 * STEP)
@@ -40,7 +40,7 @@ def short(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def steps_of(node: FakeNode, path: str) -> list[int]:
-    """Load a snapshot; how many keys were there after each step."""
+    """Load a snapshot, and return the number of keys after each step."""
     found: list[int] = []
 
     def load() -> None:

@@ -1,4 +1,4 @@
-"""DUMP of a long stream lets other clients go on, and still shows one moment."""
+"""DUMP of a long stream does not block other clients, yet shows a single point in time."""
 
 import pytest
 import redis

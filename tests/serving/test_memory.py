@@ -1,4 +1,4 @@
-"""A node that has no more memory to give: what it refuses, what goes on, which keys go."""
+"""A node that is out of memory: what it refuses, what still works, and which keys it evicts."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ KEY_BYTES = MIB // 100
 
 
 class Usage:
-    """In place of the process' memory: a hundred keys take one MB, beside what is set here."""
+    """Fakes the process's memory use: `bytes`, plus 1 MB per hundred keys."""
 
     def __init__(self) -> None:
         self.bytes = 10 * MIB
@@ -199,7 +199,7 @@ def test_the_leader_counts_for_all_and_a_fuller_node_for_the_leader(
 
 
 class Written:
-    """In place of the proposer."""
+    """A fake proposer that records writes."""
 
     def __init__(self) -> None:
         self.commands: list[tuple[int, list[str]]] = []
@@ -220,7 +220,7 @@ class Written:
 def test_nodes_of_the_last_release_remove_the_same_keys(
     policy: str, is_old: bool, wanted: list[tuple[int, list[str]]]
 ) -> None:
-    """And what is under way counts as gone."""
+    """Keys whose eviction is in flight count as already gone."""
     store, written = Store(), Written()
     store.data["a"] = "1"
     store.set_deadline("a", 10**15)

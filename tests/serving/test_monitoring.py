@@ -1,4 +1,4 @@
-"""SLOWLOG, LATENCY, MONITOR and the statistics in INFO: true numbers, and no passwords."""
+"""SLOWLOG, LATENCY, MONITOR and the statistics in INFO are accurate and reveal no passwords."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def fields(line: str) -> dict[str, float]:
     return {name: float(value) for name, value in pairs}
 
 
-# What is shown of commands
+# How commands are shown
 
 
 @pytest.mark.parametrize(
@@ -132,7 +132,7 @@ def test_slow_commands_are_kept(tmp_path: Path) -> None:
 
 def test_a_slow_handler_is_found_without_exact_times(tmp_path: Path) -> None:
     with running(tmp_path, latency_ms=20) as node, node.client() as client:
-        client.ask(*["SET k 0"] * 100)  # from the 65th on one in 64 is timed
+        client.ask(*["SET k 0"] * 100)  # after the first 64 calls, one in 64 is timed
         known = node.worker.get_handler("append")[0]
 
         def slow(host: Any, words: Any) -> Any:

@@ -1,4 +1,4 @@
-"""RAFT.ONCE: a write that comes again is answered as before, and one that comes late is refused."""
+"""RAFT.ONCE: a repeated write gets its original reply, and a late one is refused."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from pyraft_fast.worker.data.agreement import Agreement, Meaning
 from tests.serving.fake import Client, FakeLog, FakeNode, eventually, running, service
 
 SOON_MS = 30_000
-OPEN: list[Client] = []  # connections of the test that runs
+OPEN: list[Client] = []  # the current test's connections
 
 
 def client_of(node: FakeNode) -> Client:
@@ -114,7 +114,7 @@ def test_what_is_no_write_is_refused_and_uses_no_number(node: FakeNode) -> None:
 
 @pytest.mark.parametrize("command", ["get k", "config set x y", "incr", "own x", "raft.end 1 s"])
 def test_the_log_runs_nothing_but_writes_either(node: FakeNode, command: str) -> None:
-    """Whatever a node lets in: all others must be safe from it."""
+    """Other nodes must be safe from whatever one node lets into the log."""
     words = ["raft.once", "s", "1", str(node.log.time_ms + 1), *command.split()]
     node.in_loop(lambda: (node.log.append_commands(words), node.consensus().pump()))
     eventually(lambda: service(node).shard.applier.index == len(node.log.records))
@@ -146,7 +146,7 @@ def test_other_databases(node: FakeNode) -> None:
 
 
 def test_many_at_once(node: FakeNode) -> None:
-    """One connection with a write of each of many sessions under way, and reads between them."""
+    """One connection pipelines writes from many sessions, with reads between them."""
     writer = Writer(node)
     lines = []
     for number in range(1, 6):
@@ -159,14 +159,14 @@ def test_many_at_once(node: FakeNode) -> None:
 
 
 def test_who_waits_gets_what_comes_once(node: FakeNode) -> None:
-    """Both callers have the same number: the write is the same, whichever node it waits at."""
+    """Both callers use the same number, so it is one write, whichever node they wait on."""
     one, other = Writer(node), Writer(node)
     line = one.once(1, "BLPOP queue 0")
     one.line.send(line)
     other.line.send(line)
     eventually(lambda: service(node).waits.count_parked() == 2)
     entries = len(node.log.records)
-    node.log.time_ms += SOON_MS + 1  # no delay counts while its caller is there
+    node.log.time_ms += SOON_MS + 1  # it is never late while its caller is connected
     with node.client() as client:
         assert client.ask("RPUSH queue a b") == 2
         assert one.line.reply() == other.line.reply() == ["queue", "a"]
@@ -226,7 +226,7 @@ def test_what_is_kept_has_bounds(node: FakeNode, monkeypatch: pytest.MonkeyPatch
 
 
 def test_all_nodes_come_to_the_same_from_log_and_snapshot(tmp_path: Path) -> None:
-    """But for the answers, which handlers may give as they like."""
+    """The replies may differ, since handlers can return whatever they like."""
     log, answers = FakeLog(), itertools.count()
 
     def start(folder: str) -> Any:

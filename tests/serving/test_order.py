@@ -1,4 +1,4 @@
-"""Pipelines whose parts take different ways: nothing is swapped or left over."""
+"""Pipelined commands that take different paths are neither reordered nor left unanswered."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ NO_LEADER = RoleFact("follower", 2, "", "", False)
 
 
 def test_a_read_with_dice_before_a_write_changes_no_data(tmp_path: Path) -> None:
-    """Only the node that was asked runs the read; the write must draw as everywhere else."""
+    """Only one node runs the read, so it must not affect the write's random numbers."""
     log = FakeLog()
     members = " ".join(f"member{number}" for number in range(50))
     with running(tmp_path / "asked", log) as node, node.client() as client:
@@ -45,7 +45,7 @@ def test_dice_of_other_threads_are_their_own(tmp_path: Path) -> None:
 
 
 def test_long_local_answers_do_not_leave_commands_behind(tmp_path: Path) -> None:
-    """A client that reads fast: the kernel takes all, and nobody is told to go on."""
+    """With a fast reader the kernel accepts all output, so no callback resumes the connection."""
     with running(tmp_path) as node, node.client() as client:
         client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8 << 20)
         count = 300
@@ -59,7 +59,7 @@ def test_long_local_answers_do_not_leave_commands_behind(tmp_path: Path) -> None
 def test_reads_wait_for_a_client_that_does_not_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, level: str
 ) -> None:
-    """Much more is asked for than may lie unread; all of it comes, in order, once it is read."""
+    """The replies far exceed the output limit. All must arrive in order as the client reads."""
     monkeypatch.setattr(bounds, "output_bytes_pause", 100_000)
     monkeypatch.setattr(bounds, "output_bytes_max", 16_000_000)
     with running(tmp_path, reads=level) as node, node.client() as client:
@@ -114,7 +114,7 @@ def test_small_answers_of_writes_keep_nobody_waiting(tmp_path: Path) -> None:
 
 
 def test_stopping_swaps_no_answers(tmp_path: Path) -> None:
-    """A write that was sent lies before one that was not, and is committed while the node stops."""
+    """A sent write precedes an unsent one, and commits while the node is stopping."""
     log = FakeLog()
     log.commit = False
     with running(tmp_path, log) as node, node.client() as client:
@@ -140,7 +140,7 @@ def test_stopping_swaps_no_answers(tmp_path: Path) -> None:
 def test_a_read_behind_a_younger_write_is_answered(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its group may end before that write does; the read then waits for its turn, not for ever."""
+    """The read's group may end before that write does. It then waits its turn, but not forever."""
     for module in (propose, reads):
         monkeypatch.setattr(module, "ANSWER_SECONDS", 0.4)
     monkeypatch.setattr(reads, "GATHER_SECONDS", 0.3)  # late enough for one group
@@ -155,7 +155,7 @@ def test_a_read_behind_a_younger_write_is_answered(
         client.send("SET k 1")
         eventually(
             lambda: node.in_loop(lambda: service(node).shard.proposer.serial)
-        )  # it is closed
+        )  # the batch is closed
         client.send("GET k")
         assert older.reply().startswith("-CLUSTERDOWN")
         assert client.reply().startswith("-CLUSTERDOWN")
@@ -163,7 +163,7 @@ def test_a_read_behind_a_younger_write_is_answered(
 
 
 def test_reads_wait_until_data_is_complete(tmp_path: Path) -> None:
-    """A read whose index is applied, still behind a write, when a snapshot begins to be loaded."""
+    """A snapshot starts loading while a read, whose index is applied, still waits for a write."""
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k old")
@@ -172,7 +172,7 @@ def test_reads_wait_until_data_is_complete(tmp_path: Path) -> None:
         eventually(lambda: log.kept)
         client.send("GET k")
         eventually(lambda: node.in_loop(lambda: service(node).shard.read_queue.idle and log.reads))
-        patient = service(node).loop.time() + 60  # reads that are held up are not refused meanwhile
+        patient = service(node).loop.time() + 60  # so that blocked reads do not time out
         node.in_loop(lambda: service(node).front.reader.begin_load(patient))
         node.in_loop(log.commit_kept)
         node.in_loop(node.consensus().pump)
@@ -213,7 +213,7 @@ def test_a_handler_that_exits_fails_like_any_other(tmp_path: Path, flags: str) -
 
 
 def test_keys_that_cannot_be_compared_fail_in_the_handlers_that_meet_them(tmp_path: Path) -> None:
-    """Keys are looked up ahead of the handlers; what goes wrong there is told by these."""
+    """Keys are looked up before the handlers run, but the handlers report any errors."""
 
     class Key(str):
         __slots__ = ()
@@ -237,7 +237,7 @@ def test_keys_that_cannot_be_compared_fail_in_the_handlers_that_meet_them(tmp_pa
 def test_answers_of_one_batch_are_bounded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Reads that ride in a batch are answered together; a short pipeline can ask for a lot."""
+    """Piggybacked reads are answered together, so a short pipeline can produce a lot of output."""
     monkeypatch.setattr(bounds, "output_bytes_max", 1 << 20)
     with running(tmp_path) as node, node.client() as client:
         node.worker.handler["much"] = [lambda host, words: "x" * 100_000, "r", 0, 0]
@@ -280,7 +280,7 @@ def test_commands_wait_outside_when_too_many_bytes_are_unanswered(
 
 
 def test_the_log_finds_its_own_rows(tmp_path: Path) -> None:
-    """What clients of one node typed must not change what a command of the log means there."""
+    """What one node's clients have sent must not change what a logged command means there."""
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         node.worker.handler["select"] = [
@@ -304,7 +304,7 @@ def test_a_command_inside_a_handler_leaves_its_time_alone(tmp_path: Path) -> Non
 
         node.worker.handler["look"] = [look, "we", 0, 0]
         log.time_ms = 5_000_000
-        client.ask("GET k")  # this node alone knows of the later time now
+        client.ask("GET k")  # now only this node knows the later time
         log.time_ms = 2_000_000
         client.ask("LOOK")
         assert seen == [2_000_000]

@@ -1,4 +1,4 @@
-"""When a batch is closed, on a loop that turns by hand."""
+"""When the proposer closes a batch, tested on a loop that is driven by hand."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from pyraft_fast.serving.replica.propose import Proposer
 from pyraft_fast.serving.replica.rounds import ReadGroup
 from pyraft_fast.serving.replica.row import Row
 
-SOONER = (1 - propose.LEADERLESS_SHARE) * propose.ANSWER_SECONDS  # answered while nobody leads
+SOONER = (1 - propose.LEADERLESS_SHARE) * propose.ANSWER_SECONDS  # the timeout without a leader
 
 
 class HandLoop:
-    """Calls what is due in the next turn when told to."""
+    """A loop that runs its pending callbacks when a test asks for a turn."""
 
     def __init__(self) -> None:
         self.due: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
@@ -37,7 +37,7 @@ class HandLoop:
 
 
 class Pipe:
-    """Notes the batches; `behind` until somebody takes them, and they may grow until then."""
+    """Records batches. It is `behind` until they are taken, and they may grow until then."""
 
     def __init__(self) -> None:
         self.counts: list[int] = []
@@ -217,7 +217,7 @@ def test_what_is_under_way_stays_below_its_bound_and_one_batch_alone_always_goes
 
 
 class Told(Origin):
-    """Notes its answers."""
+    """An origin that records its replies."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -232,7 +232,7 @@ def test_a_read_before_a_write_is_answered_as_soon_as_without_it() -> None:
     proposer, reader = bench.proposer, Told()
     proposer.set_serving(False)
     group = ReadGroup("linearizable")
-    group.deadline = bench.loop.now + 0.5  # it has waited for long
+    group.deadline = bench.loop.now + 0.5  # it has already waited a long time
     reader.queue_read(group, Row("get", print, 2, 2, {}), ["get", "k"])
     proposer.write(reader, ["set", "k", "v"], 0)
     proposer.sweep(bench.loop.now + 0.4 - SOONER)
@@ -245,7 +245,7 @@ def test_a_read_before_a_write_is_answered_as_soon_as_without_it() -> None:
 def test_what_has_waited_longest_is_not_answered_before_what_its_client_sent_earlier(
     is_sent: bool,
 ) -> None:
-    """One client writes twice; with the second write goes what another one has waited for."""
+    """One client writes twice. Its second write shares a batch that has already been waiting."""
     bench = Bench()
     proposer, writer = bench.proposer, Told()
     proposer.write(writer, ["set", "k", "1"], 0)
@@ -263,7 +263,7 @@ def test_what_has_waited_longest_is_not_answered_before_what_its_client_sent_ear
 
 
 def test_without_a_leader_the_answer_comes_before_quick_clients_give_up() -> None:
-    """An election that takes no longer costs nobody anything."""
+    """An election that finishes within that time causes no errors."""
     bench = Bench()
     proposer, sender, waiter = bench.proposer, Told(), Told()
     proposer.write(sender, ["incr", "n"], 0)
@@ -292,7 +292,7 @@ def test_what_has_waited_longer_joins_no_batch_that_may_wait_longer() -> None:
 
 
 def waiting(bench: Bench, origin: Origin, rows: str, waited: float) -> None:
-    """Let reads ("r") and writes that were taken for idle ("w") wait since `waited` seconds."""
+    """Queue reads ("r") and presumably idle writes ("w") that have waited `waited` seconds."""
     group = ReadGroup("linearizable", confirmed=True)
     group.deadline = bench.loop.now - waited + propose.ANSWER_SECONDS
     for kind in rows:
@@ -315,7 +315,7 @@ def test_who_reads_late_does_not_make_the_writes_of_others_late() -> None:
 
 
 def test_reads_between_writes_that_waited_take_no_more_seats_than_there_are() -> None:
-    """The others wait for their client, and with them what is behind them."""
+    """The remaining reads stay queued on their connection, as do the commands after them."""
     bench = Bench()
     rides_left, origin = limits.BATCH_READS_MAX, Told()
     waiting(bench, origin, "w" + "r" * 3 * rides_left + "wrw", 0.0)

@@ -1,4 +1,4 @@
-"""Who is tried when something was put where many wait for it."""
+"""Which blocked clients are retried when data arrive on a key that many wait for."""
 
 from __future__ import annotations
 

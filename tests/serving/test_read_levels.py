@@ -1,4 +1,4 @@
-"""How current reads are, level by level: which ask for a round, which may run, which must wait."""
+"""For each read level: which reads need a round, which may run, and which must wait."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def facts(node: FakeNode) -> dict[str, Any]:
 
 
 class Clock:
-    """A steady clock that stands until it is moved."""
+    """A monotonic clock that moves only when a test advances it."""
 
     def __init__(self, node: FakeNode) -> None:
         self.ns = gate(node).steady_ns()
@@ -41,7 +41,7 @@ class Clock:
 
 
 def answer_read(node: FakeNode, at: int, index: int, time_ms: int) -> None:
-    """The round that was asked for as number `at` comes back."""
+    """Deliver the answer to read round number `at`."""
 
     def come() -> None:
         consensus = node.consensus()
@@ -57,7 +57,7 @@ def consistency(client: Client, *words: str) -> Any:
     return client.ask(" ".join(["CLIENT CONSISTENCY", *words]))
 
 
-# What users write
+# How users choose a level
 
 
 @pytest.mark.parametrize(
@@ -150,7 +150,7 @@ def test_info_shows_the_level_of_the_node_and_reads_by_level(tmp_path: Path) -> 
         assert "raft_reads_lease:0" in client.ask("INFO raft").split("\r\n")
 
 
-# Which reads ask for what
+# Which reads need which confirmation
 
 
 def test_only_lease_reads_may_be_answered_by_a_lease(tmp_path: Path) -> None:
@@ -167,7 +167,7 @@ def test_only_lease_reads_may_be_answered_by_a_lease(tmp_path: Path) -> None:
         consistency(client, "max-age 1")
         Clock(node).pass_ms(10_000)
         client.ask("GET k")
-        assert log.by_lease == [False]  # stale: a round that others confirm
+        assert log.by_lease == [False]  # stale, so it needs a real round
 
 
 def test_calls_of_the_process_use_the_level_of_the_node(tmp_path: Path) -> None:
@@ -179,7 +179,7 @@ def test_calls_of_the_process_use_the_level_of_the_node(tmp_path: Path) -> None:
 
 
 def test_reads_whose_turn_took_long_ask_all_the_same(tmp_path: Path) -> None:
-    """Whoever looks for overdue reads right behind that turn finds them before they have asked."""
+    """After a slow turn, the timeout sweep finds these reads before they have started a round."""
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         rounds = gate(node).linearizable
@@ -236,7 +236,7 @@ def test_lease_reads_are_asked_again_under_a_new_leader_and_a_new_process(tmp_pa
         eventually(lambda: log.by_lease == [True])
         node.in_loop(lambda: node.consensus().events.resend())
         assert log.by_lease == [True, True]
-        answer_read(node, 0, 0, log.time_ms)  # of the leader before: nobody hears it
+        answer_read(node, 0, 0, log.time_ms)  # from the previous leader, so it is ignored
         node.in_loop(lambda: node.consensus().die())
         eventually(lambda: log.spawned == 2 and log.by_lease == [True] * 3)
         assert node.in_loop(lambda: list(gate(node)._asked)) == [3]
@@ -265,9 +265,9 @@ def test_a_read_sees_the_writes_before_it_on_its_connection(tmp_path: Path, leve
         client.ask("GET k")
         consistency(client, level)
         log.commit = False
-        client.send("SET k 1", "GET k")  # rides with the batch
+        client.send("SET k 1", "GET k")  # piggybacks on the batch
         eventually(lambda: log.kept)
-        client.send("GET k")  # behind a batch that is under way
+        client.send("GET k")  # behind a batch that is in flight
         eventually(lambda: node.in_loop(lambda: service(node).front.stats.commands) >= 5)
         node.in_loop(log.commit_kept)
         node.in_loop(node.consensus().pump)
@@ -285,7 +285,7 @@ def test_an_age_is_counted_from_when_the_newest_round_was_asked(tmp_path: Path) 
         consistency(client, "max-age 500")
         other.send("GET k")
         eventually(lambda: len(log.reads) == 1)
-        clock.pass_ms(300)  # on its way; the answer says nothing of this time
+        clock.pass_ms(300)  # the round is in flight, and does not cover this time
         answer_read(node, 0, 0, log.time_ms)
         assert other.reply() is None
         clock.pass_ms(200)
@@ -303,7 +303,7 @@ def test_an_age_is_counted_from_when_the_newest_round_was_asked(tmp_path: Path) 
 
 
 def test_nothing_is_fresh_before_the_first_round(tmp_path: Path) -> None:
-    """Soon after the machine booted its steady clock is younger than an age may be."""
+    """Soon after boot, the monotonic clock reads less than the maximum age."""
     log = FakeLog()
     with running(tmp_path, log, reads=f"max-age:{READ_AGE_MS_MAX}") as node:
         Clock(node).ns = 1
@@ -372,7 +372,7 @@ def test_without_a_leader_reads_go_on_for_their_age_and_are_refused_then(
         client.ask("SET k 1")
         client.ask("GET k")
         log.role = NO_LEADER
-        node.in_loop(lambda: node.consensus().die())  # the data does not go back with it
+        node.in_loop(lambda: node.consensus().die())  # the data must not roll back
         eventually(lambda: log.spawned == 2)
         clock.pass_ms(500)
         assert client.ask("GET k") == "1"
@@ -411,14 +411,14 @@ def test_fresh_data_is_not_served_while_a_snapshot_is_loaded(tmp_path: Path) -> 
 
 
 def test_a_younger_read_at_a_lower_level_does_not_overtake(tmp_path: Path) -> None:
-    """Commands that change the level wait for the answers before them, and so do reads."""
+    """Commands that change the level wait for earlier replies, and so do reads."""
     log = FakeLog()
     log.answer_reads = False
     with running(tmp_path, log) as node, node.client() as client, node.client() as other:
         consistency(other, "local")
         client.send("GET k", "CLIENT CONSISTENCY local", "GET k")
         eventually(lambda: log.reads)
-        assert other.ask("GET k") is None  # who did not ask for more is not held up
+        assert other.ask("GET k") is None  # a client at the local level is not held up
         answer_read(node, 0, 1, log.time_ms)
         node.in_loop(lambda: log.append_commands(["set", "k", "new"]))
         node.in_loop(node.consensus().pump)
@@ -433,7 +433,7 @@ def test_a_read_that_turns_stale_in_a_pipeline_keeps_its_place(tmp_path: Path) -
         client.send("GET a")
         eventually(lambda: log.reads)
         node.in_loop(lambda: setattr(gate(node), "fresh_ns", clock.ns))
-        client.send("GET b", "PING")  # fresh, yet behind one that waits
+        client.send("GET b", "PING")  # fresh, but behind a read that waits
         eventually(lambda: facts(node)["reads_max-age"] == 1)
         node.in_loop(lambda: log.append_commands(["mset", "a", "1", "b", "2"]))
         answer_read(node, 0, 1, log.time_ms)
@@ -442,7 +442,7 @@ def test_a_read_that_turns_stale_in_a_pipeline_keeps_its_place(tmp_path: Path) -
 
 
 def test_a_clock_ahead_of_the_data_hides_no_key(tmp_path: Path) -> None:
-    """A later entry may have kept the key; only with that entry applied may its time be used."""
+    """A later entry may have kept the key, so its time applies only once that entry is applied."""
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client, node.client() as local:
         consistency(local, "local")
@@ -451,7 +451,7 @@ def test_a_clock_ahead_of_the_data_hides_no_key(tmp_path: Path) -> None:
         log.reads.clear()
         client.send("GET k")
         eventually(lambda: log.reads)
-        answer_read(node, 0, 2, log.time_ms + 200)  # behind an entry that is not here yet
+        answer_read(node, 0, 2, log.time_ms + 200)  # after an entry that has not arrived
         assert local.ask("GET k") == "1"
         log.time_ms += 50
         node.in_loop(lambda: log.append_commands(["persist", "k"]))

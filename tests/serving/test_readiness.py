@@ -1,4 +1,4 @@
-"""When a node counts as ready, to itself and to the others."""
+"""When a node counts as ready, in its own view and in that of its peers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Handlers that read change nothing: the store refuses it, or it is told."""
+"""Read handlers must not change data. The store refuses the change, or else it is reported."""
 
 from __future__ import annotations
 
@@ -159,7 +159,7 @@ redis.register_function{
 
 
 def test_our_own_reads_are_held_to_it() -> None:
-    """They run without a watch. With one, none is refused or changes what it looks at."""
+    """Built-in reads normally run unchecked. When checked, none is refused or changes data."""
     node = FakeNode()
     for line in ("rpush list a b", "sadd set a b", "sadd set2 b c", "zadd zset 1 a 2 b",
                  "hset hash f 1 g 2", "pfadd hll a", "set k v", "expire k 100",

@@ -1,4 +1,4 @@
-"""CLIENT and other commands with subcommands against redis-server: the same replies and errors."""
+"""CLIENT and other commands with subcommands give the same replies and errors as redis-server."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.worker.conftest import redis_client
 
 __all__ = ["redis_client"]
 
-# One connection of its own for each line, so that nothing of the line before is left.
+# Each line gets its own connection, so that no state carries over from the line before.
 SAME = """
 CLIENT|CLIENT NOSUCH|CLIENT NOSUCH x
 CLIENT TRACKING|CLIENT TRACKING OFF|CLIENT TRACKING NOSUCH|CLIENT TRACKING off

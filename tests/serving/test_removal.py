@@ -1,4 +1,4 @@
-"""A node that was removed answers at once, whatever waited, and shows that it is out."""
+"""A removed node answers all waiting commands at once, and reports that it was removed."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_local_reads_are_refused_too(tmp_path: Path, reads: str) -> None:
 
 
 def test_what_waits_is_answered(tmp_path: Path) -> None:
-    """Sent writes may have been taken before the removal; nothing else happened."""
+    """Writes that were sent may have been accepted before the removal. The rest had no effect."""
     log = with_members()
     with running(tmp_path, log) as node:
         with node.client() as first:
@@ -115,7 +115,7 @@ def test_it_shows_that_it_is_out(tmp_path: Path) -> None:
 
 
 def test_a_consensus_process_that_starts_anew_may_let_it_in_again(tmp_path: Path) -> None:
-    """It asks again, and is told again if it is out."""
+    """The new process asks again, and is told again if the node is still removed."""
     log = with_members()
     with running(tmp_path, log) as node, node.client() as client:
         leave(node)
@@ -128,7 +128,7 @@ def test_a_consensus_process_that_starts_anew_may_let_it_in_again(tmp_path: Path
 
 @pytest.mark.parametrize("reads", ["local", "max-age:60000"])
 def test_a_refusal_is_for_what_waits_and_not_for_later_reads(tmp_path: Path, reads: str) -> None:
-    """Reads that ask nobody share one group for ever; out while data is loaded, in again later."""
+    """Reads that need no round share one group. The node is removed during a load, then rejoins."""
     with running(tmp_path, with_members(), reads=reads) as node, node.client() as client:
         client.ask("SET key value")
         client.ask("GET key")
@@ -151,7 +151,7 @@ def test_a_refusal_is_for_what_waits_and_not_for_later_reads(tmp_path: Path, rea
 
 
 def ping(node: FakeNode) -> None:
-    """A round trip: what was sent before it has arrived."""
+    """Make a round trip, so that everything sent earlier has arrived."""
     with node.client() as client:
         assert client.ask("PING") == "PONG"
 

@@ -40,7 +40,7 @@ def test_redis_py_connects_with_its_defaults(tmp_path: Path) -> None:
                 assert client.hset("hash", "f", "v") in (0, 1)
                 assert client.hgetall("hash") == {"f": "v"}
                 assert client.client_getname() == "tester"
-                assert client.lastsave() <= datetime.now()  # the start, where nothing was saved
+                assert client.lastsave() <= datetime.now()  # the start time, if nothing was saved
                 assert client.info("server")["redis_mode"] == "standalone"
                 (seen,) = client.client_list()
                 assert seen["name"] == "tester"
@@ -50,7 +50,7 @@ def test_redis_py_connects_with_its_defaults(tmp_path: Path) -> None:
 
 
 def test_replies_leave_in_the_order_of_commands(tmp_path: Path) -> None:
-    """Reads between writes see exactly the writes before them, errors and PING stay in place."""
+    """Each read sees exactly the writes before it. Errors and PING keep their places."""
     with running(tmp_path) as node, node.client() as client:
         lines: list[str] = []
         expected: list[Any] = []

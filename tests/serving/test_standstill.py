@@ -11,7 +11,7 @@ from pyraft_fast.worker.data.agreement import Meaning
 
 
 class Scene:
-    """A standstill, and a clock that goes on by hand."""
+    """A standstill, with a clock that is advanced by hand."""
 
     def __init__(self, has_others: bool) -> None:
         self.now = 100.0

@@ -28,7 +28,7 @@ def test_a_folder_that_cannot_be_read_is_named(tmp_path: Path) -> None:
 def test_a_name_of_both_families_is_listened_on_where_clients_ask_first(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Such as `localhost`: `redis-cli -p PORT` asks 127.0.0.1 and nothing else."""
+    """`localhost` is such a name, and `redis-cli -p PORT` connects only to 127.0.0.1."""
     one = (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", 0))
     other = (socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("::1", 0, 0, 0))
     for found in ([one, other], [other, one], [one]):
@@ -41,7 +41,7 @@ def test_a_name_of_both_families_is_listened_on_where_clients_ask_first(
     ("host", "listed", "said"),
     [
         ("127.0.0.1", "127.0.0.1", ""),
-        ("127.0.0.1", "db2", ""),  # who knows what that stands for
+        ("127.0.0.1", "db2", ""),  # the name could resolve to anything
         ("192.168.2.7", "192.168.2.8", ""),
         ("localhost", "localhost", ""),
         ("127.0.0.1", "192.168.2.8", "which is their own machine"),

@@ -1,4 +1,4 @@
-"""An orderly stop, step by step: nobody is left in doubt, and nothing waits for ever."""
+"""A clean shutdown, step by step. No outcome is left unknown, and nothing waits forever."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ NO_LEADER = RoleFact("follower", 2, "", "", False)
 
 
 def stopping(node: FakeNode) -> threading.Thread:
-    """Begin to stop; returns when the node takes no more commands."""
+    """Start stopping the node, and return once it accepts no more commands."""
     thread = threading.Thread(target=node.engine.stop)
     thread.start()
     eventually(lambda: node.in_loop(lambda: service(node).front.gate.closed))
@@ -59,7 +59,7 @@ def test_what_is_under_way_is_answered_and_the_rest_refused(tmp_path: Path) -> N
 
 
 def test_a_refusal_is_the_last_word_when_the_node_leaves(tmp_path: Path) -> None:
-    """Its connection ends with it, so that nobody sends a command to one that is about to close."""
+    """The connection closes with the refusal, so the client sends nothing more on it."""
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client, node.client() as idle:
         client.ask("PING")
@@ -120,7 +120,7 @@ def test_when_all_stop_each_waits_for_the_last_writes_of_the_others(tmp_path: Pa
         node.engine.stop_with_all()
         thread = stopping(node)
         until = time.monotonic() + 2 * QUIET_SECONDS
-        while time.monotonic() < until:  # another node's clients are answered yet
+        while time.monotonic() < until:  # another node's clients are still being served
             node.in_loop(lambda: (log.append_commands(["incr", "n"]), node.consensus().pump()))
             time.sleep(QUIET_SECONDS / 10)
         assert asked(log) == []

@@ -1,4 +1,4 @@
-"""What reaches the client port and is no client of ours, and clients past the limit."""
+"""Foreign traffic on the client port, and clients beyond the connection limit."""
 
 import resource
 

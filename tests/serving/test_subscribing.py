@@ -1,4 +1,4 @@
-"""Publish and subscribe on one node: the replies of Redis, and who hears what."""
+"""Pub/sub on one node: replies match Redis, and the right subscribers get each message."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ LINES = [
 
 
 class Ear(Client):
-    """A client that tells all bytes that came, up to the answer to a PING of its own."""
+    """A client that returns all bytes received up to the reply to its own PING."""
 
     count = 0
 
@@ -48,7 +48,7 @@ class Ear(Client):
 
 
 def told(ears: list[Ear], who: int, line: str) -> list[list[bytes]]:
-    """What each client hears when one of them sends something; the order of names is Redis' own."""
+    """Send a line from one client, and return what each receives. Lists of names are sorted."""
     ears[who].send(line)
     heard = [ears[who].heard(), *(ear.heard() for ear in ears if ear is not ears[who])]
     is_listed = "CHANNELS" in line
@@ -67,7 +67,7 @@ def test_clients_are_told_what_redis_tells_them(
         for _ in range(400):
             who, line = dice.randrange(4), dice.choice(LINES)
             wanted, found = told(theirs, who, line), told(ours, who, line)
-            if line.startswith("HELLO"):  # with the number of the connection
+            if line.startswith("HELLO"):  # its reply has the connection id
                 found = [[re.sub(rb":\d+", b":n", one) for one in lines] for lines in found]
                 wanted = [[re.sub(rb":\d+", b":n", one) for one in lines] for lines in wanted]
             assert found == wanted, (who, line)
@@ -91,7 +91,7 @@ def listening(node: FakeNode, *lines: str) -> Client:
 
 
 def test_nobody_hears_what_was_said_before(tmp_path: Path) -> None:
-    """Neither what a starting node replays, nor what a slow one is yet to apply."""
+    """This covers messages that a starting node replays, and those a slow node has yet to apply."""
     log = FakeLog()
     log.append_commands(["publish", "a", "replayed"])
     with running(tmp_path, log) as node:
@@ -102,7 +102,7 @@ def test_nobody_hears_what_was_said_before(tmp_path: Path) -> None:
 
 
 def test_what_a_program_says_right_behind_its_subscription_is_heard(tmp_path: Path) -> None:
-    """On another connection of the same node, before the confirmation came."""
+    """It publishes on another connection to the same node, before the confirmation arrives."""
     with running(tmp_path) as node, node.client() as client, node.client() as ear:
         reads = len(node.log.reads)
         node.log.answer_reads = False
@@ -122,7 +122,7 @@ def test_what_a_program_says_right_behind_its_subscription_is_heard(tmp_path: Pa
 def test_without_a_leader_one_may_begin_to_listen(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """But not on a node that has yet to learn what was said before it started."""
+    """The exception is a node that has yet to catch up on messages from before its start."""
     monkeypatch.setattr("pyraft_fast.serving.replica.reads.ANSWER_SECONDS", 0.1)
     log = FakeLog()
     leader, log.role = log.role, RoleFact("candidate", 2, "", "", False)
@@ -170,7 +170,7 @@ def test_who_would_miss_messages_is_told_by_the_end_of_the_connection(tmp_path: 
 
 
 def test_messages_of_one_entry_come_in_its_order(tmp_path: Path) -> None:
-    """Whoever else listens to some of the channels, and in whichever protocol."""
+    """This holds whichever channels other clients subscribe to, and in either protocol."""
     dice = random.Random(1)
     said = [(dice.choice("aaaaabc"), str(number)) for number in range(500)]
     with running(tmp_path) as node, node.client() as client, contextlib.ExitStack() as ears:
@@ -191,7 +191,7 @@ def test_messages_of_one_entry_come_in_its_order(tmp_path: Path) -> None:
 
 
 def test_who_leaves_has_heard_what_was_said_before(tmp_path: Path) -> None:
-    """What lies together for all listeners of a channel goes to those who were there."""
+    """Messages buffered for a channel go to the clients that were subscribed at the time."""
     with running(tmp_path) as node, listening(node, "SUBSCRIBE a") as ear, node.client() as other:
         channels = node.store.channels
         (listener,) = channels.clients
@@ -228,7 +228,7 @@ def test_a_connection_has_so_many_subscriptions(
 
 
 def test_a_message_comes_between_whole_replies(tmp_path: Path) -> None:
-    """Here a connection hears what its own transaction says; its one reply is in one piece."""
+    """A connection gets its own transaction's messages, and the EXEC reply stays in one piece."""
     with running(tmp_path) as node, node.client() as client:
         client.ask("HELLO 3", "SUBSCRIBE a")
         client.send("MULTI", "PUBLISH a 1", "INCR n", "PUBLISH a 2", "EXEC")

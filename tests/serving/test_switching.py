@@ -1,4 +1,4 @@
-"""What a node says on the channels of Sentinel."""
+"""What a node publishes on Sentinel's channels."""
 
 from __future__ import annotations
 
@@ -44,14 +44,14 @@ def test_a_node_tells_what_clients_of_sentinel_wait_for() -> None:
     node.role_changed(RoleFact("candidate", 2, "", "", False))
     node.role_changed(follows(TWO, 3))
     seconds(node, 2)
-    assert ear.take() == []  # the same one again
+    assert ear.take() == []  # the same leader again
 
     node.role_changed(RoleFact("candidate", 4, "1", ONE.addr, False))
     seconds(node, 2)
     assert ear.take() == []  # it does not have all data yet
     node.role_changed(RoleFact("leader", 4, "1", ONE.addr, True))
     seconds(node, 1)
-    assert ear.take() == []  # clients are on their way to it
+    assert ear.take() == []  # clients are still connecting to it
     seconds(node, 1)
     assert ear.take() == [("+switch-master", "mymaster 127.0.0.1 5020 127.0.0.1 5010")]
 

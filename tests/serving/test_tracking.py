@@ -1,4 +1,4 @@
-"""Clients that keep what they read: told as by Redis, and never left with what is old."""
+"""Client-side caching: invalidations match those of Redis, and no client keeps a stale value."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ __all__ = ["redis_client"]
 
 
 class Cacher(Client):
-    """A client that takes what it is told unasked out of the replies."""
+    """A client that separates push messages from replies."""
 
     def __init__(self, port: int, *lines: str) -> None:
         super().__init__(port)
@@ -42,7 +42,7 @@ class Cacher(Client):
         self.told.append(message)
 
     def take(self) -> list[Any]:
-        """What it was told up to now."""
+        """Return and clear the push messages received so far."""
         self.ask("PING")
         told, self.told = self.told, []
         return told
@@ -70,12 +70,12 @@ def test_clients_choose_as_in_redis(tmp_path: Path, redis_client: Any, seed: int
         for _ in range(300):
             line = dice.choice(SETTINGS)
             found, wanted = ours.ask(line), theirs.ask(line)
-            if not line.startswith("HELLO"):  # which tells the number of the connection
+            if not line.startswith("HELLO"):  # its reply has the connection id
                 assert found == wanted, line
 
 
 def deal(dice: random.Random, number: int) -> list[str]:
-    """Commands whose writes change their keys."""
+    """Random commands, whose writes really change their keys."""
     a, b = dice.choice("abcd"), dice.choice("abcd")
     return dice.choice(
         [
@@ -111,20 +111,20 @@ def test_clients_are_told_what_redis_tells_them(
         for number in range(500):
             who, lines = dice.randrange(len(modes)), deal(dice, number)
             if "NOLOOP" in modes[who] and lines[0].startswith("EVAL"):
-                continue  # Redis takes a client's script for somebody else
+                continue  # Redis treats a client's script as a different client
             history.append((who, lines))
             for line in lines:
                 ours[who].ask(line)
                 theirs[who].ask(line)
             found, wanted = ([one.take() for one in side] for side in (ours, theirs))
-            # Redis gathers what it broadcasts in a turn, in the order of the alphabet
+            # Redis groups the broadcasts of one turn and sorts them alphabetically
             for told in (*found, *wanted):
                 told[:] = sorted(key for _, keys in told for key in keys or ["all"])
             assert found == wanted, history[:-5:-1]
 
 
 class Keeper(Cacher):
-    """Keeps what it reads until it is told of a change."""
+    """Caches what it reads until it is invalidated."""
 
     def __init__(self, port: int) -> None:
         self.kept: dict[str, Any] = {}
@@ -150,7 +150,7 @@ class Keeper(Cacher):
 
 @pytest.mark.parametrize("seed", range(4))
 def test_nobody_keeps_what_is_old(tmp_path: Path, seed: int) -> None:
-    """Reads and writes of several clients are on their way at the same time."""
+    """Several clients have reads and writes in flight at the same time."""
     dice = random.Random(seed)
     keys = [f"k{number}" for number in range(6)]
     with running(tmp_path) as node, contextlib.ExitStack() as clients:
@@ -204,7 +204,7 @@ def test_an_expired_key_is_told(tmp_path: Path) -> None:
 
 
 def test_a_key_that_expires_is_nobodys_own_change(tmp_path: Path) -> None:
-    """It goes before the first command of an entry, whose writer may be the one who caches it."""
+    """It expires before an entry's first command, which may come from the client that caches it."""
     with running(tmp_path) as node, Cacher(node.engine.port) as cacher:
         cacher.ask("HELLO 3", "CLIENT TRACKING ON NOLOOP", "SET a 1 PX 1000", "GET a")
         cacher.ask(*(f"SET b{number} 1" for number in range(9)))
@@ -224,7 +224,7 @@ def test_who_writes_itself_need_not_be_told_but_is_told_of_others(tmp_path: Path
 
 @pytest.mark.parametrize("mode", ["NOLOOP", "NOLOOP BCAST"])
 def test_who_writes_itself_is_told_of_expired_keys(tmp_path: Path, mode: str) -> None:
-    """They go where an entry begins, which may have fewer commands than the one before it."""
+    """Keys expire at the start of an entry, which may have fewer commands than the one before."""
     with running(tmp_path) as node, Cacher(node.engine.port, "HELLO 3") as cacher:
         cacher.ask("SET a 1 PX 1000", f"CLIENT TRACKING ON {mode}", "GET a")
         cacher.ask("MULTI", "SET b 1", "SET b 2", "SET b 3", "EXEC")

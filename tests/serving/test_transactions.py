@@ -1,4 +1,4 @@
-"""MULTI to EXEC: the replies of Redis, one entry of the log, and all of it or nothing."""
+"""MULTI and EXEC: replies match Redis, and a transaction is one atomic log entry."""
 
 from __future__ import annotations
 
@@ -154,7 +154,7 @@ def test_a_transaction_waits_for_room(tmp_path: Path) -> None:
 def test_what_does_not_fit_into_an_entry_with_others_has_one_of_its_own(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """And what fits into none is refused as a whole."""
+    """A transaction that fits in no batch is refused as a whole."""
     monkeypatch.setattr(transactions, "TRANSACTION_COMMANDS_MAX", 1 << 20)
     monkeypatch.setattr(bounds, "batch_commands_max", 1 << 20)
     monkeypatch.setattr(bounds, "pipeline_commands_max", 1 << 20)
@@ -194,7 +194,7 @@ def test_a_client_that_leaves_behind_its_exec_disturbs_nobody(tmp_path: Path) ->
 
 
 def test_long_pipelines_keep_their_order_at_every_level(tmp_path: Path) -> None:
-    """More than is taken from the parser at once, and transactions that are answered at once."""
+    """The pipeline is too long to parse in one go, and its transactions are answered at once."""
     with running(tmp_path, reads="local") as node, node.client() as client:
         client.ask("SET k 0")
         rounds = 1200
@@ -255,7 +255,7 @@ def test_a_client_that_leaves_before_exec_leaves_nothing(tmp_path: Path) -> None
 def test_a_node_that_stops_refuses_more_than_a_batch_has_room_for(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What comes forward when others are refused is not sent any more."""
+    """Commands that move up the queue when others are refused must not be sent."""
     monkeypatch.setattr(bounds, "batch_commands_max", 10)
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:

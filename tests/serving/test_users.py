@@ -1,4 +1,4 @@
-"""Users at a node's port: who may do what, and what becomes of their connections."""
+"""Users on a node's client port: their permissions, and what happens to their connections."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def client_of(node: FakeNode, *lines: str) -> Client:
 
 
 def user_of(node: FakeNode, rules: str, name: str = "app") -> Client:
-    """A client that is a user with these rules."""
+    """A client that is logged in as a user with these rules."""
     client_of(node, f"ACL SETUSER {name} on >pw {rules}")
     return client_of(node, f"AUTH {name} pw")
 
@@ -88,7 +88,7 @@ def test_the_log_and_its_snapshots_have_no_password(node: FakeNode) -> None:
 def test_a_script_of_a_transaction_has_the_rules_that_are_in_force_at_its_end(
     node: FakeNode,
 ) -> None:
-    """Also where its user might do everything when it was sent."""
+    """This holds even if the user had all permissions when the script was sent."""
     app, admin = user_of(node, "~* &* +@all"), client_of(node, "SET x secret", "SET app:1 mine")
     script = "EVAL \"return redis.pcall('get', ARGV[1])\" 0 "
     for select in ("SELECT 0", "SELECT 3"):
@@ -191,7 +191,7 @@ def test_a_write_that_is_carried_is_looked_at(node: FakeNode) -> None:
 
 
 def test_only_the_users_own_name_goes_with_a_script(node: FakeNode) -> None:
-    """Whatever a user may call: none becomes another one."""
+    """No command lets a user act as another user."""
     app = user_of(node, "~app:* +@all")
     script = "EVAL \"return redis.call('set','x','1')\" 0"
     assert app.ask("RAFT.AS default " + script) == refused("raft.as")

@@ -1,4 +1,4 @@
-"""Callers that wait: nothing that comes for them is missed, and nothing that was taken is lost."""
+"""Blocked callers miss nothing that arrives for them, and lose nothing that was popped."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.serving.fake import Client, FakeNode, eventually, running, service
 
 
 def begin_to_take(node: FakeNode, waiter: Client, command: str = "BLPOP queue 0") -> None:
-    """A client waits in database 3, and the log is about to have the command that takes `x`."""
+    """Block a client in database 3, and stop just before the command that pops `x` is committed."""
     assert waiter.ask("SELECT 3") == "OK"
     waiter.send(command)
     eventually(lambda: any(service(node).waits._queues.values()))

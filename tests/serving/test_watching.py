@@ -1,4 +1,4 @@
-"""WATCH: the verdicts of Redis, the same on every node, and nothing left behind."""
+"""WATCH gives the same results as Redis, agrees on every node, and leaves no state behind."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ ENDS = ["UNWATCH", "DISCARD", "EXEC x", "RESET"]
 
 
 def plain(answer: Any) -> Any:
-    """An answer that can be compared: sets of Redis have another order."""
+    """A reply in comparable form. Sets are sorted, because Redis orders them differently."""
     if isinstance(answer, redis.ResponseError):
         return f"-{answer}"
     if isinstance(answer, list):
@@ -55,7 +55,7 @@ def is_texts(answer: list[Any]) -> bool:
 
 
 class Talker:
-    """One connection; errors are answers, and a nil is None."""
+    """One connection. It returns errors as replies, and nil as None."""
 
     def __init__(self, port: int) -> None:
         self.line = redis.Connection("127.0.0.1", port, socket_timeout=20, decode_responses=True)
@@ -81,7 +81,7 @@ def talkers(port: int, count: int) -> Iterator[list[Talker]]:
 
 
 def scene(dice: random.Random, steps: int, clients: int) -> Iterator[tuple[int, str]]:
-    """Who sends what next; most transactions come to their end."""
+    """Yield random pairs of client number and command. Most transactions are completed."""
     for number in range(1, steps):
         who = dice.randrange(clients)
         kind = dice.random()
@@ -121,7 +121,7 @@ def test_verdicts_are_those_of_redis(tmp_path: Path, redis_client: Any, seed: in
 
 
 def ended(client: Talker, key: str) -> bool:
-    """Whether EXEC refuses to write under a key of its own."""
+    """Whether a transaction that sets `key` is aborted."""
     client.ask("MULTI")
     client.ask(f"SET {key} 1")
     return client.ask("EXEC") is None
@@ -173,7 +173,7 @@ def state(node: FakeNode) -> Any:
 def test_who_loads_a_snapshot_or_runs_the_log_again_comes_to_the_same_verdict(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Watching, "second_passed", lambda self: None)  # what is left stays
+    monkeypatch.setattr(Watching, "second_passed", lambda self: None)  # no periodic cleanup
     log = FakeLog()
     with running(tmp_path / "a", log) as node, talkers(node.engine.port, 4) as clients:
         writer = clients[3]
@@ -234,7 +234,7 @@ def test_a_program_s_own_commands_and_dice_work_inside(tmp_path: Path) -> None:
 
 
 def test_reads_that_one_node_runs_make_no_difference(tmp_path: Path) -> None:
-    """Neither to digests nor to what others watch, however much they look at."""
+    """They affect neither digests nor other clients' watches, however much they read."""
     log = FakeLog()
     fill = "for i=1,1100 do redis.call('sadd',KEYS[1]..i,'x') redis.call('sadd','s',i) end"
 
@@ -322,7 +322,7 @@ def test_a_write_inside_exec_may_ask_for_what_only_others_can_run() -> None:
 
 
 def test_a_watch_that_came_too_early_is_to_be_tried_again() -> None:
-    """A new leader may take it before the entry that raises the level."""
+    """A new leader may accept it before the entry that raises the level."""
     node = SimpleNamespace(store=Store())
     with pytest.raises(TryAgain):
         watches.do_watch(node, [watches.WATCH, [1, 1, 1], ["key"], True])
