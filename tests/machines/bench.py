@@ -22,7 +22,7 @@ def machine(fields: dict[str, Any], body: Any = (), **options: Any) -> Any:
 
 
 class Bench:
-    """It starts with the data of `before`, as after a restart."""
+    """With `before`, it starts with that bench's data, as after a restart."""
 
     def __init__(self, *kinds: Any, before: Bench | None = None, level: int = LEVEL) -> None:
         worker = MergedWorker(None, BuiltIn())

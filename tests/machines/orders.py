@@ -1,4 +1,4 @@
-"""Machines as programs write them."""
+"""Typical machines, as a program would define them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Writes of machines that would not do the same on every node: when they are found, and by what."""
+"""Nondeterministic writes in machines: when they are detected, and by which check."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ class Letters(Machine):
 
 @pytest.fixture
 def make(tmp_path: Path) -> Iterator[Make]:
-    """A node that never starts."""
+    """A factory for nodes that never start."""
 
     def make(*machines: type[Machine], check: bool = False) -> Bench:
         node = RaftNode(
@@ -102,7 +102,7 @@ def make(tmp_path: Path) -> Iterator[Make]:
 
 
 def test_a_program_with_such_a_write_does_not_start(make: Make) -> None:
-    for _ in range(2):  # it is not forgotten
+    for _ in range(2):  # the second attempt fails too
         with pytest.raises(ConfigError) as refused:
             make(Hasty)
         first, stamp = str(refused.value).splitlines()

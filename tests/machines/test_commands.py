@@ -1,4 +1,4 @@
-"""Commands of typed machines, run as the log runs them."""
+"""Commands of typed machines, run as they would be from the log."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ NOW_MS = 1_800_000_000_000
 
 
 class Bench:
-    """A node that never starts: commands are run as entries of a log.
+    """A node that never starts, and runs commands as if they were log entries.
 
-    `is_called` runs what the handler table has, as scripts do, and not what the log runs for it.
+    With `is_called`, it runs the function in the handler table, as scripts do, instead of the one
+    that the log uses.
     """
 
     def __init__(self, node: RaftNode, is_called: bool = False) -> None:
@@ -65,7 +66,7 @@ def test_words_become_values_and_answers_become_words(run: Bench) -> None:
 
 
 def test_only_what_msgspec_takes_for_a_number_is_one(run: Bench) -> None:
-    """Though the usual ones are read without it."""
+    """This holds even though common numbers are parsed without msgspec."""
     for word in (
         "3", "-3", "0", "9" * 18, str(2**63 - 1), "3.0", "1e3",
         "007", "+3", " 3", "1_0", "", "٣", "x",
@@ -240,7 +241,7 @@ def test_at_level_2_the_first_write_migrates(tmp_path: Any) -> None:
     assert stated is not None
     assert stated.number == 2
     run.node.store.begin(NOW_MS)
-    stated.earlier[1](run.node, ["prices.set", "pen", "250"])  # while others know no version 2
+    stated.earlier[1](run.node, ["prices.set", "pen", "250"])  # while some nodes lack version 2
     assert run.state() == {"prices.cents": {"pen": 250}}
     run.node.store.agree(Agreement(2, {"prices.set": Meaning(2, 0, True)}))
     assert run("prices.get", "pen") == 2.5
@@ -281,7 +282,7 @@ def test_what_is_no_machine_is_refused_when_the_node_is_made(tmp_path: Any) -> N
 
 
 def test_a_dict_of_the_state_can_be_stored_as_a_whole(tmp_path: Any) -> None:
-    """Also where its type has sets, which are sorted before."""
+    """This works even if its type contains sets, which are sorted first."""
 
     class Tags(Machine):
         tags: dict[str, set[str]]

@@ -1,4 +1,4 @@
-"""The feed of changes: what readers get adds up to the state, however late and slow they are."""
+"""The change feed adds up to the state, however late or slow its readers are."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class Other(Machine):
 
 
 class World:
-    """A node that never starts: commands run as a log would run them, one with each entry."""
+    """A node that never starts, and runs each command as its own log entry."""
 
     def __init__(self, folder: Path) -> None:
         self.node = Node("1", "127.0.0.1:5010", folder=str(folder), machines=[Flags, Other])
@@ -64,19 +64,19 @@ class World:
         self.feed: Feed = self.node.machines.feed
         self.feed.cluster = lambda: CLUSTER
         self.time_ms = 1_800_000_000_000
-        self.refusals = 0  # reads that fail before one goes through
+        self.refusals = 0  # how many reads fail before one succeeds
 
     def __call__(self, *words: Any) -> Any:
         self.pass_by(1)
         return self.node.get_handler_func(words[0])(self.node, list(words))  # type: ignore[misc]
 
     def pass_by(self, time_ms: int) -> None:
-        """An entry without commands."""
+        """Advance the time with an entry that has no commands."""
         self.time_ms += time_ms
         self.node.store.begin(self.time_ms)
 
     def read(self, name: str, function: Callable[[], Any]) -> Look:
-        """What an engine does."""
+        """Run a read, as an engine would."""
         look = Look(name)
         self.refusals -= 1
         look.set(TryAgain("not now") if self.refusals >= 0 else function())
@@ -96,7 +96,7 @@ def world(tmp_path: Path) -> Iterator[World]:
 
 
 def rest(changes: Changes, world: World) -> list[Change]:
-    """All that there is now."""
+    """All changes that are available now."""
     world.feed.has_ended = True
     found = list(changes)
     world.feed.has_ended = False
@@ -104,7 +104,7 @@ def rest(changes: Changes, world: World) -> list[Change]:
 
 
 def add(state: dict[str, Any], change: Change) -> dict[str, Any]:
-    """The state behind a change."""
+    """The state after a change."""
     if change.field is None:
         return {name: dict(v) if isinstance(v, dict) else v for name, v in change.value.items()}
     if change.key is None:

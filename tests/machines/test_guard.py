@@ -1,4 +1,4 @@
-"""What a write may not do while it runs, where its code did not show it."""
+"""The runtime guard refuses impure calls that the static check of a write did not find."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ HERE = pathlib.Path(__file__).name
 
 @pytest.fixture(autouse=True)
 def listening() -> Iterator[None]:
-    """Nothing listens to calls when a test is over."""
+    """Remove the call hooks when a test is over."""
     yield
     uninstall()
     assert sys.getprofile() is None
@@ -97,7 +97,7 @@ def test_it_refuses_and_names_the_command_the_place_and_the_remedy(what: str) ->
 
 @pytest.mark.parametrize("what", USES)
 def test_it_refuses_again(what: str) -> None:
-    """A place in the code that was seen once, outside of a write or inside, is seen again."""
+    """A call site that has run once, inside or outside a write, is still checked the next time."""
     use = USES[what][0]
     for _ in range(3):
         with pytest.raises(ImpureWrite), guarding("orders.add"):
@@ -138,7 +138,7 @@ def test_other_threads_may_do_what_they_like() -> None:
 
 
 class Closing:
-    """Cleans up whenever the interpreter gets to it."""
+    """An object whose finalizer may run at any time."""
 
     def __del__(self) -> None:
         self.at = time.time()
@@ -167,7 +167,7 @@ def load() -> None:
 
 
 def collect() -> None:
-    """Whoever listens to garbage collections may take their time."""
+    """Garbage collection callbacks are allowed to read the clock."""
     seen: list[float] = []
 
     def note(_: str, __: object) -> None:
@@ -261,7 +261,7 @@ def test_the_dice_of_the_log_may_be_rolled() -> None:
 
 
 def test_compiled_code_of_this_package_may_read_its_files() -> None:
-    """The scripts' engine does, when the first script runs inside a write."""
+    """The script engine does so when the first script runs inside a write."""
     package = pathlib.Path(pyraft_fast.__file__).parent
     with guarding("orders.add", calls=False), open(package / "py.typed") as file:
         assert file.read() == ""
@@ -278,7 +278,7 @@ def test_an_interrupt_is_no_answer_to_a_refusal() -> None:
 
 
 def test_nothing_of_an_object_runs_but_the_call() -> None:
-    """To look for a function among those refused may not run code of the program."""
+    """Checking whether a function is forbidden must not run any of the program's code."""
 
     class Sly:
         def __hash__(self) -> int:

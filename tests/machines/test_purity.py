@@ -1,4 +1,4 @@
-"""What the code of a write may not do, what it may, and what is said about it."""
+"""What the code of a write may and may not do, and the messages that explain it."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ _numbers = itertools.count()
 
 @pytest.fixture
 def program(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Program]:
-    """Modules of a program, made of their source."""
+    """A factory that builds a program's modules from source."""
     monkeypatch.syspath_prepend(str(tmp_path))
     monkeypatch.setattr(sys, "dont_write_bytecode", True)
     made: list[str] = []
@@ -66,7 +66,7 @@ def program(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Program
     def make(source: str, name: str = "orders") -> types.ModuleType:
         path = tmp_path / f"{name}.py"
         path.write_text(source)
-        # Each has a name of its own, since sources are read once for a process.
+        # Each module needs a unique name, since sources are read only once per process.
         unique = f"{name}_{next(_numbers)}"
         module = types.ModuleType(unique)
         module.__file__ = str(path)
@@ -81,7 +81,7 @@ def program(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Program
 
 
 def refusal(program: Program, body: str, before: str = "", owner: bool = True) -> str:
-    """What is said about a write with this body; nothing if it passes."""
+    """The error message for a write with this body, or "" if it passes."""
     lines = "\n".join(f"        {line}" for line in body.splitlines())
     module = program(HEAD + before + MACHINE + lines + "\n")
     try:
@@ -113,7 +113,7 @@ MISTAKES = {
     ),
     "self.now.astimezone()": ("uses self.now.astimezone()", "different time zones; name"),
     "time.sleep(1)": ("uses time.sleep()", "it would block every node; wait in the caller"),
-    # dice
+    # randomness
     "random.randint(1, 6)": ("uses random.randint()", DICE),
     "random.random()": ("uses random.random()", DICE),
     "from random import choice; choice([1, 2])": ("uses choice()", DICE),
@@ -346,7 +346,7 @@ def test_normal_code_passes(program: Program, body: str) -> None:
 
 
 STATE = "it is not replicated, and a restart resets it; keep it in the machine's state"
-# What a program has around its write, the write, and what is said.
+# The code around a write, the write's body, and the expected message.
 PROGRAMS = {
     "a global variable that is set": (
         "COUNT = 0", "global COUNT\nCOUNT = 1", "sets the variable COUNT", "keep it in the machine"
@@ -557,7 +557,7 @@ def test_the_class_is_found_by_the_name_of_the_function(program: Program) -> Non
 
 
 def test_what_surrounds_a_class_counts_as_outside(program: Program) -> None:
-    """A machine that a function makes has the function's variables around it."""
+    """A machine that is defined in a function can see that function's variables."""
     module = program(
         f"""{HEAD}
 def make():
@@ -591,7 +591,7 @@ class B:
 
 
 def test_names_that_come_later_are_found_later(program: Program) -> None:
-    """A check while a module is imported does not spoil the next one."""
+    """A check that runs while a module is being imported does not spoil the next check."""
     module = program(
         f"{HEAD}\nfrom pyraft_fast.machines.purity import check_pure\n"
         "class Orders(Machine):\n    parcels: dict[str, Parcel]\n"
@@ -657,7 +657,7 @@ def test_only_functions_can_be_marked() -> None:
 
 
 def test_a_check_leaves_modules_alone_that_come_later(program: Program, tmp_path: Path) -> None:
-    """Whoever asks for their source too early would remember that there is none."""
+    """Asking for their source too early would cache the fact that there is none."""
     late = f"late_{next(_numbers)}"
     assert not refusal(program, f"import {late}\nfrom {late} import price\n{late}.price(price(id))")
     (tmp_path / f"{late}.py").write_text("def price(node, words): return 3\n")

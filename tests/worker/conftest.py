@@ -1,4 +1,4 @@
-"""Fixtures: a node without consensus, and a real redis-server to be held against."""
+"""Fixtures: a node without consensus, and a real redis-server to compare it with."""
 
 from __future__ import annotations
 

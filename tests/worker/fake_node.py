@@ -20,14 +20,14 @@ START_MS = 1_700_000_000_000
 
 
 class FakeNode:
-    """Each command is an entry of its own, `step_ms` after the one before."""
+    """Each command is its own entry, `step_ms` after the one before."""
 
     logs_reads = False  # treat reads as if a writing script had called them
 
     def __init__(self, worker: Worker | None = None, step_ms: int = 0) -> None:
         self.nid, self.addr, self.state = "1", "127.0.0.1:5010", "l"
         self.store = Store()
-        self.store.data.pack(1)  # nearly all collections lie packed
+        self.store.data.pack(1)  # nearly all collections are stored packed
         self.data, self.ttl = self.store.data, self.store.ttl
         self.worker = worker or MergedWorker(None, BaseWorker(), RedisWorker())
         self.random = Dice(0)

@@ -1,4 +1,4 @@
-"""Users and their rules, held against redis-server: what ACL answers, and who may do what."""
+"""Users and their rules, compared with redis-server: ACL replies and permissions."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ RULES += ["", "~a b", "&a b", "(+get ~a*)", "(+@read %R~b*)", "(+@all ~x)"]
 KEYS = ["a1", "b2", "r3", "w4", "x", "*", "ax"]
 
 
-# Commands to try, with all forms that have keys in odd places; K is one of KEYS.
+# Commands to try, including every form with keys in unusual places. K is one of KEYS.
 TRIED = """
 get K; set K 1; set K 1 GET; mget K K; exists K; mset K 1 K 2; config get x; config set a b
 client id; client kill x; select 0; select 1; ping; sort K by store store K; sort_ro K
@@ -72,7 +72,7 @@ def answer(client: Any, *words: str) -> Any:
 
 
 def plain(value: Any) -> Any:
-    """A reply as RESP2 has it, as text; errors without their first word."""
+    """A reply in its RESP2 shape, as text. Errors lose their first word."""
     if isinstance(value, RaftException):
         return str(value)
     if isinstance(value, dict):
@@ -105,14 +105,14 @@ def their(redis_client: Any) -> Iterator[Any]:
 
 
 def without_commands(user: Any) -> Any:
-    """Redis 7.0 shows the rules about commands in an order of its own."""
+    """Drop the command rules, which Redis 7.0 lists in its own order."""
     if isinstance(user, list):
         return [without_commands(one) for at, one in enumerate(user) if user[at - 1] != "commands"]
     return user
 
 
 def is_plain(node: FakeNode, words: list[str]) -> bool:
-    """Whether the quick look says yes."""
+    """Whether the fast permission check allows the command."""
     found = Catalogue(node.worker.table).look_up(words[0])
     user = node.store.databases.users.find("u")
     plan = None if found is None or user is None else plan_of(user, found, 1, 9)
@@ -140,7 +140,7 @@ def test_rules_mean_what_they_mean_to_redis(seed: int, their: Any) -> None:
     copy = User("copy", node.store.databases.users.find("u").encode())
     assert copy.encode() == node.store.databases.users.find("u").encode()
     answer(their, "acl", "deluser", "copy")
-    rules = copy.encode().split("\n")  # Redis makes the same user of it
+    rules = copy.encode().split("\n")  # Redis builds the same user from these
     assert answer(their, "acl", "setuser", "copy", *rules) == "OK"
     made = [answer(their, "acl", "getuser", name) for name in ("u", "copy")]
     assert made[0][4:] == made[1][4:]
@@ -241,7 +241,7 @@ def test_commands_of_a_program_have_categories_and_need_all_keys_where_none_are_
 
 
 def test_a_consumer_may_be_called_like_an_option(node: FakeNode) -> None:
-    """Redis takes its name for that of a key here."""
+    """Redis mistakes the consumer's name for a key here."""
     node.run("acl", "setuser", "u", "+xreadgroup", "~streams")
     words = ["xreadgroup", "count", "1", "group", "g", "streams", "streams", "secret", ">"]
     assert "'secret' key" in node.run("acl", "dryrun", "u", *words)

@@ -1,4 +1,4 @@
-"""Bits of strings: bounds, and the form in which they are kept."""
+"""Bit operations on strings: their limits, and how the strings are stored."""
 
 from __future__ import annotations
 

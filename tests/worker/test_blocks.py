@@ -12,7 +12,7 @@ from pyraft_fast.worker.types.blocks import Blocks
 @pytest.mark.parametrize("seed", range(3))
 def test_blocks_do_what_a_sorted_list_does(seed: int) -> None:
     dice, ours, twin = random.Random(seed), Blocks(), set[int]()
-    for turn in range(12_000):  # enough for blocks that are cut in two
+    for turn in range(12_000):  # enough to make blocks split
         item = dice.randrange(min(turn + 1, 3000))
         if dice.random() < (0.9 if turn < 8000 else 0.2):
             if item not in twin:

@@ -1,6 +1,6 @@
 """What the comparison with redis-server cannot show: pyraft's own commands and handlers' values.
 
-Also sizes, and the deterministic side of random commands.
+Also covers sizes, and the determinism of random commands.
 """
 
 from __future__ import annotations
@@ -157,7 +157,7 @@ def test_deep_paths_and_json_are_refused(node: FakeNode) -> None:
             node.run("tset", "a", bomb)
 
 
-# What JSON escapes spell, and how a snapshot would give it back
+# JSON with escapes, and the value that a snapshot would restore for it
 ESCAPED = {
     r'{"a":"\udcc3\udca9"}': {"a": "\u00e9"},
     r'{"\udcc3\udca9":"1","\u00e9":"2"}': {"\u00e9": "2"},
@@ -288,7 +288,7 @@ def test_a_hostile_pattern_costs_little(node: FakeNode) -> None:
     assert node.run("keys", "a*" * 100 + "b") == []
     assert len(node.run("keys", "*a" * 100 + "*7")) == 10
     for pattern in ("*" + "a" * 9_000 + "b", "*" + "?" * 9_000 + "b"):
-        with pytest.raises(CommandError, match="takes too long"):  # it would be for half a minute
+        with pytest.raises(CommandError, match="takes too long"):  # it would take half a minute
             node.run("keys", pattern)
         with pytest.raises(CommandError, match="takes too long"):
             node.run("scan", "0", "COUNT", "1000", "MATCH", pattern)

@@ -1,4 +1,4 @@
-"""What a node tells about itself, in the shapes that stock tools assert on."""
+"""What a node reports about itself, in the formats that stock tools expect."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_command_has_the_shape_redis_cli_reads(node: FakeNode) -> None:
     assert "hello" in by_name
     assert node.run("command", "info", "GET", "nosuch") == [by_name["get"], None]
     once, again = node.run("command", "info", "get", "Get")
-    assert once is again  # a million names cost no million descriptions
+    assert once is again  # repeated names share one description
 
 
 def check_arguments(arguments: Any) -> None:
@@ -130,7 +130,7 @@ def test_a_programs_own_command_is_described_by_its_docstring(node: FakeNode) ->
     assert names == ["source", "destination", "force"]
     assert node.run("command", "getkeys", "swap", "a", "b") == ["a", "b"]
     assert docs["get"]["summary"] == "Returns a string, and counts that."
-    assert node.run("command", "getkeys", "get", "a") == ["a"]  # as of the one that it replaces
+    assert node.run("command", "getkeys", "get", "a") == ["a"]  # like the command that it replaces
     assert docs["part"] == docs["swap"]
     assert docs["again"] == node.run("command", "docs", "lpop")["lpop"]
 

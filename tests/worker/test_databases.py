@@ -1,4 +1,4 @@
-"""Databases as stores of their own: keys that are exchanged, and what digests see of it."""
+"""Databases as separate stores: swapping their keys, and how digests see that."""
 
 from __future__ import annotations
 

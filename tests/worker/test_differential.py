@@ -45,7 +45,7 @@ FLOATS = re.compile("z(score|incrby|mscore|add|pop|range|revrange|rand|union|int
 
 
 class Dealer:
-    """Deals commands; mostly sound words, now and then odd ones."""
+    """Generates random commands. Most arguments are valid, and a few are odd."""
 
     def __init__(self, seed: int) -> None:
         self.dice = random.Random(seed)
@@ -68,7 +68,7 @@ class Dealer:
         return self.dice.choice(["0", "1", "2", "3", "10", "-1", "x"])
 
     def life(self) -> str:
-        """Seconds that no other command of this run asks for, so that GT and LT are decided."""
+        """A TTL in seconds that is unique in this run, so that GT and LT never tie."""
         return str(self.lives.pop())
 
     def page(self) -> str:
@@ -229,7 +229,7 @@ def zsets(d: Dealer) -> Command:
     limit = d.maybe(["LIMIT", s(), s()], ["WITHSCORES"], ["x"])
 
     def lex() -> str:
-        """A key whose scores are all alike; other keys have no lexical order to speak of."""
+        """A key whose scores are all equal, since lexical order is undefined otherwise."""
         return d.pick("lex1", "lex2")
 
     return d.dice.choice(
@@ -286,7 +286,7 @@ def plain(reply: Any) -> Any:
 def ours(node: FakeNode, command: Command) -> Any:
     reply = node.ask(*command)
     if isinstance(reply, RaftException):
-        return "error", reply.wire().removeprefix("ERR ")  # which redis-py takes off too
+        return "error", reply.wire().removeprefix("ERR ")  # redis-py strips it too
     if isinstance(reply, dict):
         reply = [part for pair in reply.items() for part in pair]
     reply = shown(reply)
@@ -304,7 +304,7 @@ def compared(command: Command, reply: Any) -> Any:
     if name in UNORDERED and isinstance(reply, list):
         return sorted(reply, key=repr)
     if name in LIVES and isinstance(reply, int) and reply > 0:
-        return pytest.approx(reply, abs=LIVES[name])  # two clocks
+        return pytest.approx(reply, abs=LIVES[name])  # the two clocks differ
     if FLOATS.match(name):
         if isinstance(reply, list):
             return [numeric(part) for part in reply]
@@ -313,7 +313,7 @@ def compared(command: Command, reply: Any) -> Any:
 
 
 def numeric(part: Any) -> Any:
-    """As a number where it is one; -0 is 0, which small sorted sets of Redis do not tell apart."""
+    """Convert to a number if possible. -0 becomes 0, as in Redis' small sorted sets."""
     if isinstance(part, (int, float)) and not isinstance(part, bool):
         return part + 0.0
     try:
@@ -347,7 +347,7 @@ def test_same_replies_as_redis(redis_client: Any, family: Any, seed: int) -> Non
 
 @pytest.mark.parametrize("name", ["spop", "srandmember", "hrandfield", "zrandmember", "randomkey"])
 def test_random_picks_have_the_shape_of_redis(redis_client: Any, name: str) -> None:
-    """Counts and membership agree; which element is picked is each side's own affair."""
+    """Counts and membership must agree, but each side may pick different elements."""
     node = FakeNode()
     redis_client.flushall()
     fill = {"s": "sadd", "h": "hset", "z": "zadd"}.get(name[0], "sadd")
@@ -372,7 +372,7 @@ def test_limits_and_key_places_are_those_of_redis(redis_client: Any) -> None:
     for name, arity, _, first, last, step, *_ in known:
         twin = theirs[name]
         assert abs(arity) == abs(twin["arity"]), name
-        if name not in ("object", "xgroup", "xinfo"):  # whose subcommands have records in Redis
+        if name not in ("object", "xgroup", "xinfo"):  # Redis describes their subcommands
             places = twin["first_key_pos"], twin["last_key_pos"], twin["step_count"]
             assert (first, last, step) == places, name
 

@@ -1,4 +1,4 @@
-"""Random sequences of the commands that make data of other data, against redis-server."""
+"""Random sequences of commands that derive data from other data, compared with redis-server."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from tests.worker.test_differential import (
 
 
 def combined(d: Dealer) -> Command:
-    """Sorted sets made of others."""
+    """Commands that combine sorted sets."""
     k = d.key
     roll = d.dice.random()
     if roll < 0.35:
@@ -57,7 +57,7 @@ def combined(d: Dealer) -> Command:
 
 
 def bits(d: Dealer) -> Command:
-    """Strings as bits."""
+    """Bit operations on strings."""
     k, s = d.key, d.small
     if d.dice.random() < 0.25:
         return strings(d)
@@ -108,7 +108,7 @@ def subsequences(d: Dealer) -> Command:
 
 
 def sorting(d: Dealer) -> Command:
-    """SORT; the order of equals is that of Redis only where it promises one."""
+    """SORT. Equal elements are ordered as in Redis only where Redis promises an order."""
     number, s = (lambda: d.pick("1", "2", "10", "-7", "2", "1.5")), d.small
     a_list, k = d.pick("l1", "l2"), d.pick("l1", "l2", "s1", "z1", d.key())
     order = [*d.maybe(["DESC"], ["asc"], ["LIMIT", s(), s()], ["LIMIT", "0", "x"], ["x"])]
@@ -137,7 +137,7 @@ def sorting(d: Dealer) -> Command:
 
 
 def estimates(d: Dealer) -> Command:
-    """HyperLogLogs, without a look at their bytes: Redis packs small ones."""
+    """HyperLogLog commands. Their bytes are never read, because Redis packs small ones."""
     k = d.key
     many = [str(d.dice.randint(0, 5000)) for _ in range(d.dice.randint(0, 200))]
     return d.dice.choice(
@@ -154,7 +154,7 @@ def estimates(d: Dealer) -> Command:
 
 
 def places(d: Dealer) -> Command:
-    """Places near each other and far apart."""
+    """Geo commands, with places both close together and far apart."""
     k, member = (lambda: d.pick("a", "b")), (lambda: d.pick(*MEMBERS, "Rome", "Oslo"))
     far = d.dice.choice([(180, 85), (30, 30), (0.1, 0.1)])
 
@@ -212,7 +212,7 @@ def test_same_replies_as_redis(redis_client: Any, family: Any, seed: int) -> Non
     history: list[Command] = []
     for turn in range(700):
         command = (generic if dealer.dice.random() < 0.04 else family)(dealer)
-        if command[0] == "scan":  # pages of a larger keyspace are each side's own
+        if command[0] == "scan":  # the two sides page a large keyspace differently
             continue
         history.append(command)
         theirs = compared(command, of_redis(redis_client, command))
@@ -222,7 +222,7 @@ def test_same_replies_as_redis(redis_client: Any, family: Any, seed: int) -> Non
 
 
 def test_registers_are_those_of_redis(redis_client: Any) -> None:
-    """In the dense form, which Redis chooses for many; and its sparse form is understood."""
+    """Compares the dense form, which Redis uses for many elements. We also read its sparse form."""
     node = FakeNode()
     redis_client.flushall()
     for start in range(0, 40_000, 2000):
@@ -245,7 +245,7 @@ def test_registers_are_those_of_redis(redis_client: Any) -> None:
 
 @pytest.mark.parametrize("size", sample(2, [1.0, 85.0, 0.01, 20.0]))
 def test_many_places_are_found_as_in_redis(redis_client: Any, size: float) -> None:
-    """In the same order, where none was asked for."""
+    """The order matches too, even if none was requested."""
     dice, node = random.Random(8), FakeNode()
     redis_client.flushall()
     east, north = dice.uniform(-179 + size, 179 - size), dice.uniform(-85 + size, 85 - size)

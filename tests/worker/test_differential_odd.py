@@ -1,9 +1,9 @@
-"""Odd commands against redis-server: the same bytes, type by type, in RESP2 and in RESP3.
+"""Malformed commands against redis-server: the same bytes and types, in RESP2 and in RESP3.
 
-Commands of `test_differential` lose words, get others, double some or change their case. Replies
-are compared as trees with the mark of each part (`$`, `%`, `_` ...), so that a nil of another
-kind or an integer that became a text shows. Numbers with a point are compared as numbers, and
-where Redis promises no order, replies are compared without one.
+We mutate the commands of `test_differential` by dropping, adding or repeating words, or changing
+their case. Replies are compared as trees that include each part's type marker (`$`, `%`, `_` ...),
+which exposes the wrong kind of nil, or an integer sent as a string. Decimals are compared as
+numbers, and order is ignored where Redis promises none.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ Tree = tuple[str, Any]
 
 
 class Oddity:
-    """Deals commands, some of them as nobody would send them."""
+    """Generates random commands, some of them malformed."""
 
     def __init__(self, seed: int) -> None:
         self.deals = Dealer(seed)
@@ -77,7 +77,7 @@ class Oddity:
                 words[1] = self.deals.key()
         else:
             words = dice.choice(FAMILIES)(self.deals)
-        if words[:1] != ["zadd"] or words[1] not in LEX_KEYS:  # whose scores are all alike
+        if words[:1] != ["zadd"] or words[1] not in LEX_KEYS:  # their scores must stay equal
             for _ in range(dice.choice((0, 1, 1, 2, 3))):
                 self.spoil(words)
         return tame(words)
@@ -104,7 +104,7 @@ class Oddity:
 
 
 def tame(words: Command) -> Command:
-    """Keep both sides in step: nothing ends within the test, and no dice decide what stays."""
+    """Keep both sides in step: no key expires during the test, and no removal is random."""
     name = words[0].lower()
     if name in ENDS:
         words[2:] = ["100000000" if is_soon(word) else word for word in words[2:]]
@@ -120,7 +120,7 @@ def is_soon(word: str) -> bool:
 
 
 class Server:
-    """A connection to redis-server that shows replies as trees."""
+    """A connection to redis-server that returns replies as trees."""
 
     def __init__(self, port: int, proto: int) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=20)
@@ -137,7 +137,7 @@ class Server:
 
 
 def tree_of(file: Any) -> Tree:
-    """One reply: its mark and its text, number, or parts."""
+    """Read one reply, and return its type marker and its text, number or parts."""
     line = file.readline()
     assert line.endswith(b"\r\n"), line
     mark, rest = line[:1].decode(), line[1:-2]
@@ -159,10 +159,10 @@ def compared(words: Command, tree: Tree) -> Any:
     """A reply in the form in which both sides must agree."""
     name, (mark, value) = words[0].lower(), tree
     if mark == "-":
-        return tree if name != "command" else mark  # which may be about a command of Redis alone
+        return tree if name != "command" else mark  # it may be about a Redis-only command
     if name in OWN or (name in ("memory", "object") and mark == ":"):
         return mark, "of each side's own"
-    if name in PICKS:  # which ones is each side's own affair
+    if name in PICKS:  # each side may pick different elements
         return mark, len(value) if isinstance(value, list) else "one"
     if name in LIVES and mark == ":" and int(value) > 0:
         return mark, "some time"
@@ -177,15 +177,15 @@ def compared(words: Command, tree: Tree) -> Any:
 
 
 def differs(words: Command, found: Any, wanted: Any) -> bool:
-    """Whether two compared replies tell different things."""
-    if words[0].lower() in SCANS and found[0] == wanted[0] == "*":  # pages are each side's own
+    """Whether two normalized replies disagree."""
+    if words[0].lower() in SCANS and found[0] == wanted[0] == "*":  # paging may differ
         whole = ("$", b"0")
         return found[1] == wanted[1] == whole and is_first(words) and found != wanted
     return bool(found != wanted)
 
 
 def is_first(words: Command) -> bool:
-    """Whether a command of SCANS begins at the beginning, as far as that is easy to see."""
+    """Whether a command in SCANS obviously starts a new scan."""
     return words[1 if words[0].lower() == "scan" else 2] == "0"
 
 
@@ -195,7 +195,7 @@ def unordered(name: str, parts: list[Any]) -> list[Any]:
 
 
 def numeric(tree: Tree) -> Tree:
-    """The same with numbers where a text with a point or an exponent stands for one."""
+    """The same tree, with strings that represent floats converted to numbers."""
     mark, value = tree
     if isinstance(value, list):
         return mark, [numeric(part) for part in value]

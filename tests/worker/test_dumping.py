@@ -1,4 +1,4 @@
-"""DUMP and RESTORE against redis-server: each side takes what the other gives, in all encodings."""
+"""DUMP and RESTORE against redis-server: each side accepts the other's dumps, in all encodings."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from pyraft_fast.worker.words import raw, text
 from tests.twins.rdb_twin import encode_listpack
 from tests.worker.fake_node import START_MS, FakeNode, shown
 
-# Settings of redis-server that decide how it holds and writes a value: the usual, none packed, all.
+# redis-server settings that choose a value's encoding: the defaults, nothing packed, all packed.
 USUAL = {
     "hash-max-listpack-entries": 512, "hash-max-listpack-value": 64,
     "set-max-intset-entries": 512, "zset-max-listpack-entries": 128,
@@ -53,7 +53,7 @@ def ours() -> FakeNode:
 
 
 def words_of(dice: random.Random, count: int) -> list[str]:
-    """Texts that all differ, from numbers of each width to what packs well."""
+    """Distinct strings, from integers of every width to text that compresses well."""
     made = dict.fromkeys(dice.sample(EDGES, min(count, len(EDGES))))
     while len(made) < count:
         made[str(dice.randint(-(2 ** dice.randint(1, 62)), 2 ** dice.randint(1, 62)))] = None
@@ -61,7 +61,7 @@ def words_of(dice: random.Random, count: int) -> list[str]:
 
 
 def fill(client: Any, dice: random.Random) -> None:
-    """A key of each type."""
+    """Create a key of each type."""
     client.flushall()
     count = dice.choice([1, 3, 40, 200])
     client.set("string", dice.choice(EDGES).encode("utf-8", "surrogateescape"))
@@ -103,7 +103,7 @@ LOOKS: dict[str, list[list[str]]] = {
         ["xpending", "some"], ["xpending", "some", "-", "+", "1000"], ["xinfo stream"],
     ],
 }  # fmt: skip
-# How long ago something was differs by the moment of asking, nodes of a tree are Redis' own affair.
+# Idle times depend on when we ask, and radix tree sizes are internal to Redis.
 PASSING = ("idle", "radix-tree-keys", "radix-tree-nodes")
 
 
@@ -116,7 +116,7 @@ def plain(value: Any) -> Any:
 
 
 def look(ask: Any, key: str) -> list[Any]:
-    """All that can be asked about a key."""
+    """The replies to every query about a key."""
     found = []
     for name, *more in LOOKS[key]:
         reply = plain(shown(ask(*name.split(), key, *more)))
@@ -140,7 +140,7 @@ def without_passing(flat: Any) -> dict[str, Any]:
 
 
 def asking(client: Any) -> Any:
-    """Replies as they come: redis-py would make something else of each."""
+    """Return a function that gets raw replies, without redis-py's conversions."""
     connection = client.connection_pool.get_connection()
 
     def ask(*words: str) -> Any:
@@ -226,13 +226,13 @@ def test_options_and_errors_are_those_of_redis(ours: FakeNode, redis_client: Any
     for command in commands:
         try:
             expected: Any = plain(theirs(*command))
-        except Exception as error:  # its class says nothing more
+        except Exception as error:  # its class adds no information
             expected = str(error)
         reply = shown(ours.ask(*command))
         reply = text(reply) if isinstance(reply, bytes) else reply
         if isinstance(reply, str) and reply.startswith("-"):
             reply = reply.removeprefix("-").removeprefix("ERR ")
-            reply = reply.partition(": it ")[0]  # here it says what is wrong
+            reply = reply.partition(": it ")[0]  # our error also says what is wrong
         assert reply == expected, command[:1] + command[2:]
     redis_client.flushall()
 
@@ -254,7 +254,7 @@ def test_deadlines_and_times_are_by_the_wall_clock(ours: FakeNode) -> None:
     ours.run("xgroup", "create", "s", "g", "0")
     ours.run("xreadgroup", "group", "g", "one", "streams", "s", ">")
     there = text(ours.run("dump", "s"))
-    ours.store.agree(Agreement(level=2, shift_ms=1000))  # another cluster, with another distance
+    ours.store.agree(Agreement(level=2, shift_ms=1000))  # another cluster, with another clock shift
     ours.clock_ms += 7000
     ours.run("restore", "t", 0, there)
     assert ours.run("xpending", "s", "g", "-", "+", "9")[0][2] == 7000
@@ -262,7 +262,7 @@ def test_deadlines_and_times_are_by_the_wall_clock(ours: FakeNode) -> None:
 
 
 def test_a_damaged_payload_changes_nothing(ours: FakeNode, redis_client: Any) -> None:
-    """Whatever stands in it, with a checksum that is right: an error, or a value that is sound."""
+    """Any payload with a valid checksum must give either an error or a valid value."""
     dice = random.Random(7)
     fill(redis_client, dice)
     redis_client.config_set("list-compress-depth", 1)
@@ -286,7 +286,7 @@ def test_a_damaged_payload_changes_nothing(ours: FakeNode, redis_client: Any) ->
 
 
 def stream_of(parts: list[Any], added: int = 1, time_ms: int = 1, count: int = 1) -> str:
-    """A stream whose only listpack has these parts, with a group that was given its entry."""
+    """A stream whose only listpack has these parts, and whose entry was delivered to a group."""
     first = struct.pack(">QQ", 5, 1)
     packed = encode_listpack(parts)
     numbers = (1, 5, 1, 5, 1, 0, 0, added, 1)  # length, ids, and one group
@@ -301,7 +301,7 @@ ENTRY = [1, 0, 1, "f", 0, 2, 0, 0, "v", 4]
 
 
 def test_a_stream_cannot_be_made_that_no_snapshot_holds(ours: FakeNode) -> None:
-    """Each of these would have been in the log: the first never ended, on any node."""
+    """Each payload would be in the log, where the first could hang every node."""
     for parts, more in (
         ([2, 0, 1, "f", 0, 0, 0, 0, "-5", "1", "1", "1"], {}),
         ([1, 0, 1, "f", 0, 2, "-9", 0, "v", 4], {}),

@@ -1,4 +1,4 @@
-"""Keyspace notifications: the messages of redis-server in their order, command by command."""
+"""Keyspace notifications match those of redis-server in content and order, command by command."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ SILENT = {"tree", "pubsub", "scripting", "server", "cluster"}  # groups without 
 
 
 class Ear:
-    """Hears what is published on a node."""
+    """Collects the messages that are published on a node."""
 
     def __init__(self, node: FakeNode, pattern: str = "__key*") -> None:
         self.heard: list[list[str]] = []
@@ -39,7 +39,7 @@ class Ear:
 
 
 class Telling(FakeNode):
-    """A node whose writes run as the log runs them."""
+    """A node that runs its writes as it would from the log."""
 
     def ask(self, *words: Any) -> Any:
         row = self.worker.table.resolve(words[0])
@@ -53,11 +53,11 @@ class Telling(FakeNode):
 
 
 def heard_of(pubsub: Any, client: Any) -> list[list[str]]:
-    """All messages of redis-server up to now."""
+    """All messages from redis-server so far."""
     client.publish("end", "")
     heard = []
     while True:
-        message = pubsub.get_message(timeout=5) or {"channel": b""}  # of a subscription
+        message = pubsub.get_message(timeout=5) or {"channel": b""}  # a confirmation
         if message["channel"] == b"end":
             return heard
         if message["channel"]:
@@ -86,7 +86,7 @@ def test_same_messages_as_redis(redis_client: Any, family: Any) -> None:
             if dealer.dice.random() < 0.1:
                 command = ["eval", CALL, "0", *command]
             if command[0] == "zadd" and len(set(command)) < len(command) and len(command) > 4:
-                continue  # a member that comes twice: Redis may tell of a score that was
+                continue  # for a repeated member, Redis may report a score that did not last
             history.append(command)
             of_redis(redis_client, command)
             node.ask(*command)

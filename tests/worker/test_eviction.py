@@ -1,4 +1,4 @@
-"""Which keys go for want of memory, and the command that removes them."""
+"""Which keys are evicted when memory runs out, and the command that removes them."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def store_of(count: int) -> Store:
 
 
 def used(uses: Uses, hot: range, rounds: int, seed: int) -> None:
-    """Nine of ten uses are of hot keys, while time goes on."""
+    """Simulate accesses over time, nine in ten of them to hot keys."""
     dice = random.Random(seed)
     for _ in range(rounds):
         uses.now += 1
@@ -46,7 +46,7 @@ def test_hot_keys_stay(name: str, seed: int) -> None:
     uses = Uses(policy.how == "lfu", 1, seed)
     uses.fit(KEYS)
     used(uses, hot, 50, seed)
-    while len(store.data) > KEYS // 2:  # a tenth of the keys is hot, and half of them go
+    while len(store.data) > KEYS // 2:  # evict half of the keys; a tenth of all are hot
         for key in policy.choose(store, 20, 5, uses, dice):
             del store.data[key]
     left = sum(f"k{at}" in store.data for at in hot)
@@ -136,7 +136,7 @@ def test_memory_is_free_when_keys_have_gone_though_the_process_holds_it() -> Non
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="others do not say what is free")
 def test_more_than_4_gb_may_be_free() -> None:
-    """It was counted in 32 bits. So a large node that had removed much seemed to be full again."""
+    """A 32-bit count would overflow, and a large node that had evicted a lot would seem full."""
     program = """if True:
         import ctypes
         from pyraft_fast._memory import free_bytes

@@ -20,7 +20,7 @@ from tests.worker.fake_node import FakeNode, shown
 from tests.worker.test_differential import Command, of_redis
 
 HEAD = "#!lua name=lib\n"
-PLACE = re.compile(r" script: \w+, on @user_\w+:\d+.")  # nobody knows it behind `return f()`
+PLACE = re.compile(r" script: \w+, on @user_\w+:\d+.")  # unknown after `return f()`
 TWO = (
     HEAD + "local function get(keys) return redis.call('get', keys[1]) end\n"
     "redis.register_function('put', function(keys, args)\n"
@@ -104,7 +104,7 @@ def is_function(part: Any) -> bool:
 
 
 def plain(value: Any) -> Any:
-    """As RESP2 shows it, but for the order in which Redis lists functions and their flags."""
+    """A reply in its RESP2 shape. Functions and flags are sorted, as Redis has its own order."""
     if isinstance(value, dict):
         return [plain(part) for pair in value.items() for part in pair]
     if isinstance(value, (str, int, type(None))):
@@ -156,7 +156,7 @@ def test_each_side_restores_what_the_other_dumps(ours: FakeNode, redis_client: A
     redis_client.function_load(TWO)
     one = text(redis_client.function_dump())
     redis_client.function_load(long)
-    theirs = text(redis_client.function_dump())  # packed
+    theirs = text(redis_client.function_dump())  # compressed
     redis_client.function_flush()
     for policy in ([], [], ["append"], ["replace"], ["flush"], ["x"]):
         same(ours, redis_client, ["function", "restore", one, *policy])
@@ -191,7 +191,7 @@ def test_what_a_function_leaves_in_its_library_is_gone(ours: FakeNode) -> None:
 
 
 def test_a_reply_is_read_without_its_metatable(ours: FakeNode) -> None:
-    """What `_G` says of names that it does not have would be an error here."""
+    """Otherwise the metatable of `_G` would raise an error for missing names."""
     ours.run("function", "load", HEAD + "redis.register_function('f', function() return _G end)")
     for command in (["fcall", "f", 0], ["eval", "return _G", 0]):
         assert ours.ask(*command) == []

@@ -1,4 +1,4 @@
-"""Places: sines that are the same everywhere, and what needs no log."""
+"""Geo commands: sines that are identical on every platform, and commands that need no log entry."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Large data get a larger table in steps, and nobody notices."""
+"""A large keyspace grows its hash table in steps, with no visible effect."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from pyraft_fast._digest import Keyspace
 
-KEYS_MIN = 3000  # so many keys are large here
+KEYS_MIN = 3000  # a keyspace with this many keys counts as large here
 KINDS: dict[str, Callable[[int], Any]] = {
     "texts": lambda number: f"key {number}",
     "numbers": lambda number: 7 * number,
@@ -22,7 +22,7 @@ KINDS: dict[str, Callable[[int], Any]] = {
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_table_that_grows_in_steps_holds_what_a_dict_holds(kind: str, seed: int) -> None:
-    """Keys come, go and change between the steps, and while the last table is still in use."""
+    """Keys are added, removed and changed between steps, and while the old table is in use."""
     rng = random.Random(f"{kind} {seed}")
     data, model, keys = Keyspace(), {}, []
     removed, number, grown = rng.choice([0.0, 0.1, 0.4]), 0, 0
@@ -49,7 +49,7 @@ def test_a_table_that_grows_in_steps_holds_what_a_dict_holds(kind: str, seed: in
             assert all(data[key] is model[key] for key in rng.sample(keys, min(50, len(keys))))
     assert list(data.items()) == list(model.items()), "in the same order"
     assert all(data.get(key) is value for key, value in model.items())
-    if sys.version_info < (3, 15):  # later tables are not known yet, and Python enlarges them
+    if sys.version_info < (3, 15):  # newer dict layouts are unknown, so Python grows them
         assert grown or number < 100_000, "Python had to enlarge it at once"
 
 
@@ -71,7 +71,7 @@ def test_a_step_survives_what_replaces_keys(change: Callable[[Any], Any], has_fi
     for number in range(60_000):
         data[str(number)] = number
         data.grow(KEYS_MIN)
-        if number == 38_250:  # the next table is under way: this one has 43,690 places
+        if number == 38_250:  # the next table is being built; this one has 43,690 slots
             change(data)
             data.grow(KEYS_MIN)
     assert ("0" in data) == has_first

@@ -1,4 +1,4 @@
-"""Which commands a node without memory refuses."""
+"""Which commands a node refuses when it is out of memory."""
 
 from __future__ import annotations
 

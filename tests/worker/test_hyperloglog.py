@@ -1,4 +1,4 @@
-"""HyperLogLogs: bounds, and what needs no log."""
+"""HyperLogLogs: their limits, and commands that need no log entry."""
 
 from __future__ import annotations
 

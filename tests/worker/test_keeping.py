@@ -1,4 +1,4 @@
-"""What a program's handlers store comes back from a snapshot, or is refused where they store it."""
+"""A value that a custom handler stores either survives a snapshot or is refused when stored."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ DAY = datetime.date(2026, 1, 2)
 
 
 class Node:
-    """What these handlers see of one."""
+    """The parts of a node that these handlers use."""
 
     def __init__(self) -> None:
         self.store = Store()
@@ -36,7 +36,7 @@ class Node:
 
 
 def run(node: Node, handler: Callable[..., Any], *words: Any) -> Any:
-    """As the log runs a command."""
+    """Run a handler as it would run from the log."""
     return writing(handler, node.store)(node, ["do", *words])
 
 
@@ -46,7 +46,7 @@ def put(node: Node, words: list[Any]) -> Any:
 
 
 def reloaded(value: Any) -> Any:
-    """What a snapshot brings back."""
+    """The value after a round trip through a snapshot."""
     code, plain = freeze(value)
     return thaw(code, _entry.unpackb(_entry.packb(plain)))
 
@@ -65,7 +65,7 @@ def looped() -> list[Any]:
 
 
 def doubled(levels: int) -> list[Any]:
-    """Few lists, and a power of two of places."""
+    """A few nested lists that share references, and expand to 2**levels items."""
     value: list[Any] = []
     for _ in range(levels):
         value = [value, value]
@@ -152,7 +152,7 @@ def test_a_deadline_that_is_no_time_is_refused() -> None:
 
 
 def test_a_text_that_is_put_together_of_pieces_is_the_text() -> None:
-    """Clients may cut a character in two; after a restart it would be whole."""
+    """Clients may split a character in two, and a restart would join the halves."""
     node = Node()
     run(node, put, "k", "\udcc3")
     run(node, lambda node, words: put(node, ["", "k", node.data["k"] + words[1]]), "\udca9!")
@@ -199,7 +199,7 @@ def test_what_is_refused_would_not(value: Any) -> None:
         assert repr(after) != repr(value) or "nan" in repr(value)
 
 
-# In place
+# In-place changes
 
 
 def account() -> Node:
@@ -282,7 +282,7 @@ def test_and_what_is_new_in_it() -> None:
 
 
 def test_an_old_entry_never_goes() -> None:
-    """Whatever the handler did to the order, or to the rest of a large dict."""
+    """This holds whatever the handler did to the order, or to the rest of a large dict."""
 
     def do(node: Node, words: list[Any]) -> None:
         everybody = node.data["all"]
@@ -348,7 +348,7 @@ def test_nodes_of_the_release_before_do_as_they_did() -> None:
     assert node.data["k"] is DAY and node.data["a"] is shared
 
 
-# One place
+# No shared references
 
 
 def store_default(node: Node, words: list[Any], default: list[Any] = []) -> None:  # noqa: B006
@@ -369,7 +369,7 @@ SHARING: dict[str, Callable[[Node, list[Any]], Any]] = {
 
 
 def every(value: Any) -> list[Any]:
-    """All containers in a value that can be changed, itself included."""
+    """All mutable containers in a value, including the value itself."""
     if isinstance(value, dict):
         return [value, *(one for part in value.values() for one in every(part))]
     if isinstance(value, (list, tuple, RedisList)):
@@ -428,7 +428,7 @@ def test_what_a_handler_stores_is_not_copied_without_need() -> None:
     assert seen == [id(new), id(new["in"]), id(node.data["word"])]
 
 
-# All of it
+# Everything together
 
 
 STEPS: tuple[Callable[[dict[str, Any], Any, Random], Any], ...] = (
@@ -449,7 +449,7 @@ STEPS: tuple[Callable[[dict[str, Any], Any, Random], Any], ...] = (
 
 
 def grown(value: Any, more: Any, dice: Random) -> None:
-    """Put something into a container, or into one in it."""
+    """Insert `more` into a container, or into one nested in it."""
     inner = value
     while dice.random() < 0.6 and isinstance(inner, (dict, list)) and inner:
         value = inner
@@ -475,7 +475,7 @@ def test_a_node_that_restarts_all_the_time_has_the_data_of_one_that_never_does(s
 
 
 def answer(node: Node, step: Callable[..., Any], word: str, number: int) -> str:
-    """What a command is told that takes this step."""
+    """Run this step as a command, and return its error message, or "" if it succeeds."""
     dice = Random(number)
     try:
         run(node, lambda node, words: (step(node.data, words[1], dice), None)[1], word)
@@ -541,7 +541,7 @@ def test_what_is_changed_in_place_keeps_its_deadline(handler: Callable[..., Any]
 
 
 def test_a_handler_finds_no_key_that_is_due() -> None:
-    """With an entry only some of them go; before a handler looks at the data all do."""
+    """An entry removes only some expired keys. The rest go before a handler sees the data."""
     node = Node()
     for number in range(3000):
         node.store.put(str(number), "v")

@@ -1,4 +1,4 @@
-"""A long list, most of which lies packed, beside a plain one."""
+"""Compares a long list, which is mostly stored packed, with a plain list."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def filled(count: int) -> LongList:
 
 
 def change(dice: Random, ours: Any, plain: list[Any]) -> Any:
-    """The same change of both; what it answers."""
+    """Make the same random change to both lists, and return its result."""
     value = dice.choice(ODD) if dice.random() < 0.1 else str(dice.randrange(50))
     size = len(plain)
     at = dice.choice([0, size // 2, size - 1, dice.randint(-size - 2, size + 2)])
@@ -151,7 +151,7 @@ def test_snapshots_and_copies_are_those_of_any_list() -> None:
 
 @pytest.mark.parametrize("seed", sample(2, range(12)))
 def test_commands_answer_as_for_a_list_of_a_program(seed: int) -> None:
-    """A plain list that a handler has stored stays one where nothing is pushed or popped."""
+    """A plain list that a handler has stored stays plain unless something is pushed or popped."""
     dice = Random(seed)
     nodes = [FakeNode(), FakeNode()]
     items = [f"v{dice.randrange(500)}" for _ in range(3000)]

@@ -1,4 +1,4 @@
-"""Packing is a node's own affair: whether values lie packed shows nowhere."""
+"""Packing is internal to a node: whether a value is stored packed has no visible effect."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.worker.fake_node import FakeNode, shown
 from tests.worker.test_differential import FAMILIES, KEYS, Command, Dealer
 from tests.worker.test_differential_data import FAMILIES as MORE
 
-ALL, NONE = 0, -1  # collections that stay as they are; NONE: nothing is ever packed
+ALL, NONE = 0, -1  # how many collections stay unpacked; NONE: nothing is ever packed
 EMOJI = "\U0001f600"
 
 
@@ -36,19 +36,19 @@ def store_with(warm_max: int) -> Store:
 
 
 def lying(store: Store) -> dict[Any, type]:
-    """What really lies under the keys."""
+    """The type that is really stored under each key."""
     return {key: type(value) for key, value in dict.items(store.data)}
 
 
 def snapshot_of(store: Store) -> bytes:
-    """The bytes of its items in a snapshot."""
+    """The bytes of the store's items in a snapshot."""
     dump = store.dump_items()
     chunks = Chunks(dump.rest(), 1 << 20, dump.data, dump.deadlines, dump.freeze)
     return chunks.take()[1]
 
 
 def cooled(store: Store) -> Store:
-    """With everything packed that can be."""
+    """Pack everything that can be packed, and return the store."""
     while store.data.cool_some(1000):
         pass
     return store
@@ -168,7 +168,7 @@ def test_collections_that_are_packed_or_small_cost_the_collector_nothing() -> No
     assert not any(one is value for one in gc.get_referents(store.data))
     looped = Store()
     looped.data["self"] = [1]
-    looped.watches.add(Watch(1, 1, 1), ["k"], True)  # the data know of the store, and it of them
+    looped.watches.add(Watch(1, 1, 1), ["k"], True)  # a reference cycle between store and data
     witness = looped.data["self"] = WeakList([1])
     gone: list[int] = []
     import weakref
@@ -180,7 +180,7 @@ def test_collections_that_are_packed_or_small_cost_the_collector_nothing() -> No
 
 
 class WeakList(list):  # type: ignore[type-arg]
-    """A list that may be watched."""
+    """A list that supports weak references."""
 
 
 # As a dict
@@ -221,7 +221,7 @@ def test_all_ways_to_the_data_show_what_was_set() -> None:
 
 
 def test_a_value_may_be_removed_while_it_is_unpacked() -> None:
-    """Until Python 3.11 a new list may collect garbage, which may run anybody's finalizer."""
+    """Up to Python 3.11, creating a list may trigger a collection, which may run any finalizer."""
 
     class Last:
         def __init__(self) -> None:
@@ -230,7 +230,7 @@ def test_a_value_may_be_removed_while_it_is_unpacked() -> None:
 
         def __del__(self) -> None:
             data["k"] = "other"
-            self.others += (b"\xc1" * (size + at) for at in range(-100, 0))  # where the value lay
+            self.others += (b"\xc1" * (size + at) for at in range(-100, 0))  # reuse its memory
 
     value = {str(field): [f"{field} {at}" for at in range(3)] for field in range(60)}
     data = store_with(ALL).data
@@ -262,7 +262,7 @@ def test_packed_values_tell_their_code_and_nothing_else() -> None:
 
 
 def run_noted(node: FakeNode, command: Command) -> tuple[Any, int, Any]:
-    """The answer, the digest of what changed, and which keys did."""
+    """Run a command, and return its reply, the digest of its changes and the touched keys."""
     store = node.store
     store.notes.begin()
     reply = shown(node.ask(*command))
@@ -297,16 +297,16 @@ def test_commands_do_the_same_whatever_lies_packed(family: Any, seed: int) -> No
 
 
 class Program:
-    """Handlers of a program that do to the data whatever the dice say."""
+    """Custom handlers that make random changes to the data."""
 
     def __init__(self, warm_max: int, seed: int) -> None:
         self.store = store_with(warm_max)
         self.data = self.store.data
         self.dice = Random(seed)
-        self.held: list[Any] = []  # over several commands
+        self.held: list[Any] = []  # kept across commands
 
     def value(self, depth: int = 0) -> Any:
-        """Something to store; now and then nothing that can be."""
+        """A random value to store. Occasionally it is one that cannot be stored."""
         dice = self.dice
         kind = dice.randrange(10 if depth < 3 else 4)
         if kind < 4:
@@ -344,7 +344,7 @@ class Program:
             elif what == 8:
                 return [(name, shown_type(value)) for name, value in data.items()]
             else:
-                data.setdefault(key, {"new": []})["x"] = 1  # some are no dicts, and that fails
+                data.setdefault(key, {"new": []})["x"] = 1  # fails if the value is not a dict
         return None
 
 

@@ -1,4 +1,4 @@
-"""`string.find` and its relatives in scripts find what those of Lua 5.1 find, and have an end."""
+"""In scripts, `string.find` and its relatives match as in Lua 5.1, and always terminate."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def test_patterns_find_what_they_find_in_lua(node: FakeNode, seed: int) -> None:
 def test_a_search_that_would_not_end_is_ended(
     node: FakeNode, search: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Nothing else could end it: it is in the log, and would begin anew with each start."""
+    """Nothing else could stop it: it is in the log, so every restart would run it again."""
     monkeypatch.setattr(engine, "SCRIPT_STEPS_MAX", 1_000_000)
     monkeypatch.setattr(scripts, "ENGINE", engine.Engine())
     with pytest.raises(ReplyError, match="ended after 1000000 steps"):

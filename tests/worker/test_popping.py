@@ -1,4 +1,4 @@
-"""Commands that take from the first key that has something: the same replies as redis-server."""
+"""Commands that pop from the first non-empty key give the same replies as redis-server."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.worker.test_differential import Command, Dealer, lists, numeric, of_r
 
 def popping(d: Dealer) -> Command:
     k, count = d.key, d.maybe(["COUNT", d.count()], ["x"])
-    seconds = d.pick("0.001", "0.001", "0.001", "-1", "x")  # of 1e99 it says that it is negative
+    seconds = d.pick("0.001", "0.001", "0.001", "-1", "x")  # Redis calls 1e99 negative
     keys = d.some(k)
     many = [d.pick(str(len(keys)), str(len(keys)), "0", "x", "9"), *keys]
     ends, scores = d.pick("LEFT", "right", "x"), d.pick("MIN", "max", "x")

@@ -1,4 +1,4 @@
-"""What follows from the record of a command, and the page that lists them."""
+"""What is derived from a command's record, and the page that lists the commands."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_each_command_of_a_node_has_its_record(node: FakeNode) -> None:
 
 
 def test_the_page_of_limits_lists_all_commands() -> None:
-    """If this fails, copy the lines that it wants into the page."""
+    """If this fails, copy the expected lines into the page."""
     groups = defaultdict(list)
     for name, command in OURS.items():
         if not command.summary.startswith("Refused") and name != "raft.shutdown":

@@ -1,4 +1,4 @@
-"""SCAN's promise: who is there from the first call of a walk to the last is returned."""
+"""SCAN's guarantee: it returns every element that is present from its first call to its last."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from pyraft_fast.worker.data.store import Store
 from tests.twins import released_scans
 from tests.worker.fake_node import FakeNode, shown
 
-CURSOR_MAX = 2**53  # whole numbers up to here are exact where clients keep them as doubles
+CURSOR_MAX = 2**53  # integers up to here are exact in clients that use doubles
 
 
 def walk(node: FakeNode, *words: str) -> list[Any]:
-    """Everything a cursor hands out, in the order it comes."""
+    """Everything that a full scan returns, in order."""
     cursor, found = "0", []
     for _ in range(10_000):
         cursor, part = shown(node.ask(*words, cursor, "COUNT", "10"))
@@ -28,7 +28,7 @@ def walk(node: FakeNode, *words: str) -> list[Any]:
 
 
 class Replica:
-    """One of several nodes with the same data; `is_released`: it runs release 02851c3."""
+    """One of several nodes with the same data. With `is_released`, it runs release 02851c3."""
 
     def __init__(self, level: int, is_released: bool = False) -> None:
         self.store = Store()
@@ -47,7 +47,7 @@ class Replica:
             self.store.put(key, "v")
 
     def restart(self) -> None:
-        """As from a snapshot, which has the keys in order."""
+        """Restart as if from a snapshot, which keeps the keys in order."""
         old, self.store = self.store, Store()
         self.agree()
         self.store.version = old.version
@@ -64,7 +64,7 @@ class Replica:
 
 
 class Walk:
-    """A client that goes from node to node with its cursor, and begins anew at the end."""
+    """A client that takes its cursor from node to node, and starts again when the scan ends."""
 
     def __init__(self, data: dict[str, str]) -> None:
         self.cursor = 0
@@ -73,7 +73,7 @@ class Walk:
 
 
 def step(walk: Walk, replica: Replica, count: int) -> bool:
-    """One call; returns whether the walk ended, having kept the promise."""
+    """Make one call, and return whether the scan ended. If so, assert that it missed no key."""
     walk.cursor, keys = replica.scan(walk.cursor, count)
     walk.found.update(keys)
     if walk.cursor:
@@ -85,7 +85,7 @@ def step(walk: Walk, replica: Replica, count: int) -> bool:
 @pytest.mark.parametrize("mixed", [False, True])
 @pytest.mark.parametrize("seed", range(30))
 def test_no_walk_misses_who_stays(seed: int, mixed: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Across nodes, restarts and changes, however little of the order is read at a time."""
+    """This holds across nodes, restarts and changes, however few keys are ordered at a time."""
     dice = Random(seed)
     monkeypatch.setattr(scans, "READ_KEYS", dice.choice([5, 40, 300, 10_000]))
     replicas = [Replica(1 if mixed else 2, mixed and nid == 0) for nid in range(3)]

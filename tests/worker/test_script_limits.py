@@ -66,7 +66,7 @@ def restarted(node: FakeNode) -> FakeNode:
 
 
 def rounds(node: FakeNode, body: str, setup: str = SETUP) -> int:
-    """How often an endless loop gets to its body."""
+    """How often an endless loop reaches its body before the script is stopped."""
     node.run("del", "n")
     with pytest.raises(ReplyError, match="ended after"):
         script = f"{setup} while true do redis.call('incr', 'n') {body} end"

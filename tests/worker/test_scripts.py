@@ -98,7 +98,7 @@ SCRIPTS = [
     "return redis.call('set', KEYS[1], 'kept') and redis.call('get')",
     "return redis.call('get', KEYS[1])",
     LOCK,
-    # What is not there, and what may not be changed
+    # Missing names, and things that must not be changed
     "return nonsense",
     "nonsense = 1",
     "local x = nil return x.y",
@@ -186,12 +186,12 @@ SCRIPTS = [
     "#!python\nreturn 1",
 ]  # fmt: skip
 
-# Where an error was raised. Behind `return f()` nobody knows, since `f` took the script's place.
+# Where an error was raised. This is unknown after `return f()`, since that is a tail call.
 PLACE = re.compile(rb" script: \w+, on @user_script:\d+.|(?<=-ERR )user_script:\d+: ")
 
 
 class Wire:
-    """A connection to redis-server that gives replies as their bytes."""
+    """A connection to redis-server that returns raw replies."""
 
     def __init__(self, client) -> None:
         options = client.connection_pool.connection_kwargs
@@ -263,7 +263,7 @@ def test_the_oldest_scripts_make_room(node: FakeNode, monkeypatch) -> None:
 
 
 def test_a_script_that_does_not_end_is_ended(node: FakeNode, monkeypatch) -> None:
-    """Neither its own pcall nor what it did before changes that."""
+    """The script cannot catch this with pcall, and its earlier writes make no difference."""
     monkeypatch.setattr(engine, "SCRIPT_STEPS_MAX", 100_000)
     monkeypatch.setattr(scripts, "ENGINE", engine.Engine())
     endless = "function() while true do end end"
@@ -276,8 +276,9 @@ def test_a_script_that_does_not_end_is_ended(node: FakeNode, monkeypatch) -> Non
 
 
 def test_memory_ends_a_script_alike_whatever_ran_before(node: FakeNode, monkeypatch) -> None:
-    """What it takes more than the shared interpreter has is given to it in one of its own. Its
-    commands run once.
+    """A script that needs more memory than the shared interpreter has gets its own interpreter.
+
+    Its commands still run only once.
     """
     monkeypatch.setattr(engine, "SHARED_BYTES_MAX", 2 * MIB)
     monkeypatch.setattr(engine, "SCRIPT_MEMORY_BYTES_MAX", 8 * MIB)
@@ -290,7 +291,7 @@ def test_memory_ends_a_script_alike_whatever_ran_before(node: FakeNode, monkeypa
     """
     first, second, drawn = node.run("eval", large, "1", "n", "4000")
     assert (first, second) == (1, 2)
-    node.index -= 1  # the same entry again: the same dice
+    node.index -= 1  # the same entry again, so the same random numbers
     assert node.run("eval", large, "1", "n", "10") == [3, 4, drawn]
     with pytest.raises(CommandError, match="takes more than 8 MiB"):
         node.run("eval", large, "1", "n", "100000")
@@ -309,7 +310,7 @@ def test_memory_ends_a_script_alike_whatever_ran_before(node: FakeNode, monkeypa
     ],
 )
 def test_no_script_ends_its_process(node: FakeNode, script: str, trouble: str) -> None:
-    """The library of Lua 5.1 would fill the stack in these."""
+    """With the stock Lua 5.1 library, these scripts would overflow the stack."""
     with pytest.raises(ReplyError, match=trouble):
         node.run("eval", script, "0")
     long = "return ARGV[1]:find(ARGV[1], 1, true) + #{unpack({1, 2, 3}, 2, '3')}"
@@ -330,7 +331,7 @@ def test_a_text_is_compiled_alike_whatever_ran_before(node: FakeNode, monkeypatc
 
 
 def test_numbers_do_not_follow_the_locale_of_the_process(tmp_path: Path) -> None:
-    """With a German one `0.5 .. ''` was `0,5`, and JSON with a fraction could not be read."""
+    """In a German locale, `0.5 .. ''` would be `0,5`, and JSON fractions would fail to parse."""
     script = "return {0.5 .. '', string.format('%.1f', 1.5), cjson.decode('[2.5]')[1] .. ''}"
     program = f"""if True:
         import locale
@@ -397,7 +398,7 @@ def test_a_script_that_only_reads(node: FakeNode) -> None:
 
 
 def test_an_interpreter_gives_its_memory_back_at_once() -> None:
-    """It may have 256 MB, and Python's garbage collector, which sees few new objects, runs late."""
+    """It may hold 256 MB, and Python's garbage collector runs late when it sees few new objects."""
     gc.disable()
     try:
         one = engine.Interpreter(MIB)

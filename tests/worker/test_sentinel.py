@@ -1,4 +1,4 @@
-"""SENTINEL as its clients read it: the leader, the others, and what is refused."""
+"""SENTINEL as its clients see it: the leader, the other nodes, and refused commands."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.worker.fake_node import FakeNode, shown
 
 
 class Member(FakeNode):
-    """Consensus answers at once: it knows the same leader, whose link is down if `is_cut`."""
+    """Its consensus answers at once with the same leader, whose link is down if `is_cut`."""
 
     is_cut = False
 
@@ -69,7 +69,7 @@ def test_without_a_leader_clients_are_sent_elsewhere(member: Member) -> None:
 
 
 def test_a_dead_leader_is_not_named_until_there_is_another(member: Member) -> None:
-    """It is for consensus to notice, and that takes an election; clients ask at once."""
+    """Consensus needs an election to replace the leader, but clients ask at once."""
     member.is_cut = True
     assert member.run("sentinel", "get-master-addr-by-name", "mymaster") is NIL_ARRAY
     assert "s_down" in member.run("sentinel", "master", "mymaster")["flags"]
@@ -86,7 +86,7 @@ def test_silent_members_are_shown_as_down(member: Member) -> None:
     assert ask(member, "sentinel ckquorum mymaster").startswith("-NOQUORUM 1 usable Sentinels.")
     down = "sentinel is-master-down-by-addr 127.0.0.1"
     assert ask(member, f"{down} 5020 1 *") == [1, "*", 0]
-    assert ask(member, f"{down} 5030 1 *") == [0, "*", 0]  # it is none
+    assert ask(member, f"{down} 5030 1 *") == [0, "*", 0]  # not the leader
 
 
 def test_the_rest_answers_as_a_sentinel_does(member: Member) -> None:

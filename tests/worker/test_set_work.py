@@ -1,4 +1,4 @@
-"""The work of SINTER, SUNION and SDIFF: bounded by the members, however keys are named."""
+"""The work of SINTER, SUNION and SDIFF is bounded by the members, however keys are listed."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ NAMES = 2000
 
 
 class Counted(str):
-    """A member that counts how often any of them is looked at."""
+    """A member that counts how often any member is hashed."""
 
     __slots__ = ()
     looks = 0
@@ -26,7 +26,7 @@ class Counted(str):
 
 @pytest.fixture
 def large(node: FakeNode) -> FakeNode:
-    """Two sets that share all members, and many with one of these each."""
+    """Two large sets with the same members, and many sets with one of those members each."""
     members = [Counted(f"m{number}") for number in range(MEMBERS)]
     node.data["a"] = RedisSet(members)
     node.data["b"] = RedisSet(reversed(members))

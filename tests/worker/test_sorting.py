@@ -1,4 +1,4 @@
-"""SORT and LCS: bounds, and orders in which a comparison with Redis leaves a choice."""
+"""SORT and LCS: their limits, and orderings that the comparison with Redis leaves open."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_a_stored_result_is_no_larger_than_a_command(
 
 
 def table_length(first: str, second: str) -> int:
-    """As textbooks do it."""
+    """The length of the longest common subsequence, by the textbook algorithm."""
     row = [0] * (len(second) + 1)
     for one in first:
         before = row

@@ -1,4 +1,4 @@
-"""Time, expiry, and what a snapshot must bring back."""
+"""Time, expiry, and what a snapshot must restore."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def test_due_keys_go_by_the_log_and_hide_in_reads() -> None:
 
 @pytest.mark.parametrize("key", [b"k", 5, 1.5, None, True], ids=repr)
 def test_a_program_may_name_keys_that_are_no_str(node: FakeNode, key: Any) -> None:
-    """What clients call the same is another key."""
+    """Such a key is distinct from the string key with the same spelling."""
     node.run("set", str(key), "theirs")
     node.run("set", key, "1")
     assert node.run("incrby", key, 2) == 3
@@ -116,7 +116,7 @@ def test_renewing_one_deadline_for_ever_keeps_the_heap_small() -> None:
 
 @pytest.mark.parametrize("seed", range(20))
 def test_keys_end_in_one_order_however_their_ends_were_moved(seed: int) -> None:
-    """A node that has loaded a snapshot has seen none of it, and removes the same ones first."""
+    """A node that loaded a snapshot missed the changes, yet must expire keys in the same order."""
     dice = random.Random(seed)
     moved, loaded = Store(), Store()
     for store in (moved, loaded):
@@ -163,7 +163,7 @@ def test_a_value_due_within_its_entry_is_gone_for_the_next_command(node: FakeNod
 
 
 def test_a_broken_watch_changes_no_data(node: FakeNode) -> None:
-    """A node from a snapshot knows nothing of it, and has to go on with the same keys."""
+    """A node that loaded a snapshot does not know the watch, and must keep the same keys."""
     node.store.agree(Agreement(2))
     node.run("rpush", "l", "x")
     node.run("set", "k", "v")
@@ -171,7 +171,7 @@ def test_a_broken_watch_changes_no_data(node: FakeNode) -> None:
     other, watch = reloaded(node), Watch(1, 1, 1)
     node.store.watches.add(watch, ["k", "l"], True)
     node.data["l"].append("y")
-    assert watch in node.store.watches  # as long as nobody looks; in a snapshot it is not
+    assert watch in node.store.watches  # until it is checked; a snapshot leaves it out
     for one in (node, other):
         one.store.now_ms += 2000  # within an entry
         assert not one.store.watches.is_whole(watch)
@@ -179,7 +179,7 @@ def test_a_broken_watch_changes_no_data(node: FakeNode) -> None:
 
 
 def test_a_copy_into_a_database_that_is_not_in_use_touches_no_key(node: FakeNode) -> None:
-    """As in a release that has none: nodes compare which keys a command touched."""
+    """This matches releases without databases, as nodes compare which keys a command touched."""
     node.store.agree(Agreement(1))
     node.run("set", "a", "5")
     node.set_ttl("a", node.now() - 1)
@@ -207,7 +207,7 @@ STATE = {
 
 
 def deep(value: Any) -> Any:
-    """A form that tells types apart, for comparing."""
+    """A form for comparison that distinguishes types."""
     if isinstance(value, SortedSet):
         return "SortedSet", value.items()
     if isinstance(value, dict):
@@ -239,7 +239,7 @@ def test_deep_values_are_written_flat(wrap: Any) -> None:
 
 def test_texts_are_dumped_as_freeze_says() -> None:
     class Text(str):
-        """No longer a plain one."""
+        """A subclass of str."""
 
     store = Store()
     store.put("a", "text")
@@ -280,9 +280,9 @@ def test_a_deadline_without_a_key_comes_back(node: FakeNode) -> None:
 @settings(max_examples=40, deadline=None)
 @given(st.integers(0, 10**6), st.integers(50, 250))
 def test_a_node_from_a_snapshot_goes_on_alike(seed: int, turns: int) -> None:
-    """Same replies and the same dump after more commands, random picks and expiry included.
+    """It gives the same replies and dump after more commands, including random picks and expiry.
 
-    Those of reads, too: a script may store what it was told.
+    Replies to reads must match too, because a script may store them.
     """
     dealer = Dealer(seed)
     node = FakeNode(step_ms=700)
@@ -351,7 +351,7 @@ def test_hash_randomisation_decides_nothing() -> None:
 def test_keys_that_end_together_go_a_few_at_a_time(
     monkeypatch: pytest.MonkeyPatch, level: int
 ) -> None:
-    """In an order that does not depend on when their deadlines were set: a snapshot forgets it."""
+    """The order must not depend on when the deadlines were set, which snapshots do not record."""
     monkeypatch.setattr("pyraft_fast.worker.data.store.DUE_MAX", 7)
     dice = random.Random(5)
     deadlines = {f"k{number}": dice.choice([100, 150, 200, 300]) for number in range(200)}

@@ -1,4 +1,4 @@
-"""Other commands meet a stream as they do in Redis."""
+"""Other commands treat a stream as they do in Redis."""
 
 from __future__ import annotations
 

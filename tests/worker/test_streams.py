@@ -1,4 +1,4 @@
-"""Streams hold against redis-server: random sequences of commands give the same replies."""
+"""Random sequences of stream commands give the same replies as on redis-server."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ NUMBERS = ["0", "1", "2", "5", "-1", "x", "100"]
 
 
 class Streams(Dealer):
-    """Deals ids, mostly sound ones near those that there are."""
+    """Generates stream ids, mostly valid ones close to those that exist."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
@@ -36,7 +36,7 @@ class Streams(Dealer):
         return f"{ms}" + self.pick("", "-*", "-*", "-1", "-2")
 
     def known(self) -> str:
-        """An id that there may be."""
+        """An id that may exist."""
         if self.dice.random() < 0.05:
             return self.pick("0", "-", "+", "x", "1-", "-1", "1-1-1", "", "18446744073709551616")
         return f"{max(0, self.ms - self.dice.randint(0, 12))}" + self.pick(
@@ -143,7 +143,7 @@ def reads(d: Streams) -> Command:
 
 
 class Wire:
-    """Replies as they are on the wire, of redis-server and of our encoder, in one protocol."""
+    """Wire-level replies from redis-server and from our encoder, in one protocol version."""
 
     def __init__(self, client: Any, protocol: int) -> None:
         client.flushall()
@@ -166,11 +166,11 @@ class Wire:
         return parser.take()[0]
 
 
-CLOCKS = ("idle", "seen-time")  # what is shown differs
+CLOCKS = ("idle", "seen-time")  # their values differ between the two sides
 
 
 def timeless(reply: Any, name: str) -> Any:
-    """A reply as far as two clocks and two kinds of trees show the same."""
+    """A reply without the parts that depend on the clock or on the tree's layout."""
     if isinstance(reply, ReplyError):
         return str(reply)
     if isinstance(reply, dict):
@@ -186,7 +186,7 @@ def timeless(reply: Any, name: str) -> Any:
 def hold(
     node: FakeNode, client: Any, dealer: Streams, deals: list[Any], turns: int, protocol: int = 2
 ) -> None:
-    """Both give the same reply to each of so many commands."""
+    """Assert that both sides give the same reply to each of `turns` random commands."""
     wire, history = Wire(client, protocol), list[Command]()
     for turn in range(turns):
         command = dealer.dice.choice(deals)(dealer)
@@ -210,7 +210,7 @@ def test_groups_share_entries_out_as_in_redis(redis_client: Any, seed: int) -> N
 
 
 def crowds(d: Streams) -> Command:
-    """For streams of several blocks, whole ones of which are trimmed."""
+    """Commands that build streams of several blocks, and trim whole blocks."""
     k, rough = d.pick("s", "t"), d.pick("MAXLEN", "maxlen")
     many = d.pick("130", "250", "99", "0")
     limit = d.maybe(["LIMIT", d.pick("0", "99", "100", "250")])
@@ -234,7 +234,7 @@ def test_whole_blocks_are_trimmed_where_redis_trims_them(redis_client: Any, seed
 
 @pytest.mark.parametrize("seed", range(2))
 def test_a_snapshot_brings_back_all_that_decides_replies(seed: int) -> None:
-    """Also where blocks end; and the digest is the same on the node that loaded it."""
+    """That includes block boundaries. The node that loads it also has the same digest."""
     dealer, node = Streams(seed), FakeNode()
     twin = FakeNode()
     for turn in range(3000):

@@ -1,4 +1,4 @@
-"""The data types against their Python twins, on random operations."""
+"""The data types against their built-in Python equivalents, on random operations."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ def test_order_of_a_builtin_set_never_gets_in() -> None:
 
 
 class Shuffled(set[str]):
-    """A built-in set under the hash seed `seed`, so to say."""
+    """Simulates the iteration order of a built-in set under the hash seed `seed`."""
 
     seed = 0
 
@@ -176,7 +176,7 @@ ORDERLY: list[Callable[[Any, Any], Any]] = [
 
 
 def orders(kind: Any, act: Callable[[Any, Any], Any]) -> list[list[str]]:
-    """The different orders that `act` leaves, over orders of its operand."""
+    """The distinct orders that `act` produces as the order of its operand varies."""
     found: list[list[str]] = []
     for seed in range(12):
         operand = Shuffled("abcdwxyz")
@@ -284,7 +284,7 @@ def test_dice_are_those_of_splitmix64() -> None:
 
 
 class PlainDice(random.Random):
-    """The same in plain Python."""
+    """The same generator in plain Python."""
 
     def seed(self, a: Any = 0, version: int = 2) -> None:
         self.word = a

@@ -1,4 +1,4 @@
-"""What writes are about to answer is guessed without a failure, whatever lies under the key."""
+"""Estimating the size of a write's reply never fails, whatever is stored under the key."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def test_new_entries_for_a_group_are_weighed_as_far_as_they_are_asked_for(node: 
 
 
 def test_weighing_a_sorted_set_does_not_walk_over_what_was_taken_before(node: FakeNode) -> None:
-    """A dict that lost its first items steps over their places whenever it is iterated."""
+    """After its first items are deleted, a dict still steps over their slots in every iteration."""
     node.run("zadd", "k", *(word for n in range(50) for word in (str(n), f"member {n}")))
     node.data["k"].scores = Uniterable(node.data["k"].scores)
     assert weigh_all(node)["zpopmin"][0] == len("member 0")

@@ -188,7 +188,7 @@ def test_lookups_of_many_spellings_stay_bounded() -> None:
 
 
 class LineIo:
-    """A protocol of lines with blanks between words, the way pyraft's io objects look."""
+    """A line protocol with space-separated words, shaped like pyraft's io objects."""
 
     def __init__(self, sock: socket.socket) -> None:
         self.sock, self.file = sock, sock.makefile("rb")

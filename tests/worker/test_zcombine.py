@@ -1,4 +1,4 @@
-"""Sorted sets made of others: what a comparison with Redis does not show."""
+"""Commands that combine sorted sets: what the comparison with Redis does not show."""
 
 from __future__ import annotations
 
