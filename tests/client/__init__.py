@@ -1,1 +1,1 @@
-"""Tests of the clients for programs that are no nodes."""
+"""Tests of the clients for programs that are not nodes."""

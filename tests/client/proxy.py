@@ -1,4 +1,4 @@
-"""A connection that loses answers or holds back what a client sends, on loopback."""
+"""A loopback proxy that drops replies or holds back what a client sends."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ READ_BYTES: Final = 65536
 
 
 class Proxy:
-    """Passes on what clients and one server say, but for what a test asks for."""
+    """Forwards traffic between clients and one server, with the faults that a test asks for."""
 
     def __init__(self, port: int) -> None:
         self._port = port
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.addr = f"127.0.0.1:{self._listener.getsockname()[1]}"
-        self.loses: Callable[[bytes], bool] = lambda answer: False  # ends the connection instead
-        self.passes = threading.Event()  # what clients send; else it is held back
+        self.loses: Callable[[bytes], bool] = lambda answer: False  # True: disconnect instead
+        self.passes = threading.Event()  # clear it to hold back what clients send
         self.passes.set()
         self.answers: list[bytes] = []
         self._sockets = [self._listener]
@@ -39,7 +39,7 @@ class Proxy:
                     self._threads[-1].start()
 
     def _ask(self, client: socket.socket, server: socket.socket) -> None:
-        """What was sent arrives, also when its client is gone by then."""
+        """Forward the client's data, even if the client has gone by then."""
         with contextlib.suppress(OSError):
             while data := client.recv(READ_BYTES):
                 self.passes.wait()

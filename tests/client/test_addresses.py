@@ -1,4 +1,4 @@
-"""How people name members to a client."""
+"""The ways to give member addresses to a client."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Both clients at one node, through a connection that fails as a test wants it to."""
+"""Both clients against one node, through a connection that fails on demand."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class TooDear(RaftException):
 
 
 class Scene:
-    """A node, the connection to it, and clients that know no other way."""
+    """A node, a proxy in front of it, and clients that know only the proxy's address."""
 
     def __init__(self, node: FakeNode, proxy: Proxy, way: str) -> None:
         self.node = node
@@ -76,7 +76,7 @@ def test_answers_that_are_lost_change_nothing(scene: Scene) -> None:
     dice, lost = random.Random(3), []
 
     def loses(answer: bytes) -> bool:
-        if answer.startswith(b"%") or dice.random() > 0.25:  # greetings come through
+        if answer.startswith(b"%") or dice.random() > 0.25:  # greetings always get through
             return False
         lost.append(answer)
         return True
@@ -201,7 +201,7 @@ def test_who_waits_gets_an_element_whose_answer_was_lost(scene: Scene) -> None:
 
 def test_nobody_there(scene: Scene) -> None:
     with socket.socket() as silent:
-        silent.bind(("127.0.0.1", 0))  # nobody listens
+        silent.bind(("127.0.0.1", 0))  # bound, but not listening
         nowhere = f"127.0.0.1:{silent.getsockname()[1]}"
         with WAYS[scene.way]([nowhere], timeout=0.3) as client:
             for words in (("INCR", "n"), ("GET", "n")):
@@ -229,7 +229,7 @@ def test_a_forked_process_has_sessions_of_its_own(
     scene: Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if scene.way != "threads":
-        return  # an event loop does not live on in a fork
+        return  # an event loop does not survive a fork
     client = scene.client()
     assert client.command("INCR", "n") == 1
     before = scene.sessions()
@@ -269,7 +269,7 @@ def test_reads_at_a_level(scene: Scene) -> None:
 
 
 def test_threads_share_a_client(scene: Scene) -> None:
-    """And close it while others use it: each is answered or told."""
+    """The client is closed while threads use it. Each call gets a reply or an error."""
     client = scene.client()
     told: list[BaseException] = []
 

@@ -1,4 +1,4 @@
-"""What a client sends, to whom, and what it makes of an answer: all without a connection."""
+"""What a client sends, to which node, and how it treats replies. No connection is involved."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ SLOTS = [[0, 16383, ["127.0.0.1", 5020, "b", []], ["127.0.0.1", 5030, "c", []], 
 
 
 def greeted(now: float = 100.0, clock_ms: int = 7_000_000, **options: Any) -> Cluster:
-    """A client of three members that was told of one."""
+    """A client that was given one address, and has learned of all three members."""
     cluster = Cluster(str(ONE), **options)
     cluster.greeted([{}, "OK", clock_ms, "OK", SLOTS, "OK"], now, now)
     return cluster

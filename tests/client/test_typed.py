@@ -1,4 +1,4 @@
-"""Calls of machines as words on the wire, and their answers as values: nothing gets lost."""
+"""Machine calls are encoded as words, and their replies decoded as values, without any loss."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Both clients under one face: a call returns the answer, and tests run on each."""
+"""One interface for both clients, so that tests can run on each. A call returns its reply."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 class Coroutines:
-    """An AsyncClient in a loop of its own, for threads that wait."""
+    """An AsyncClient in its own event loop, behind blocking calls."""
 
     def __init__(self, members: Any, **options: Any) -> None:
         self._loop = asyncio.new_event_loop()

@@ -1,4 +1,4 @@
-"""Locks: one holder at a time, in the order of their coming, and none for ever."""
+"""Locks have one holder at a time, are granted in order of arrival, and are never held forever."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_threads_have_it_one_after_the_other(tmp_path: Path) -> None:
         for _ in range(20):
             with Lock(node, "a") as lock:
                 inside.append(lock.token)
-                node.request("PING")  # others may run
+                node.request("PING")  # let other threads run
                 assert inside[-1] == lock.token
 
     with started(tmp_path, Locks) as node:
@@ -147,7 +147,7 @@ def test_one_lock_object_is_for_one_block_at_a_time(tmp_path: Path) -> None:
 
 
 class Leaderless:
-    """A cluster that has a leader after a while."""
+    """A fake cluster that refuses calls until it has a leader."""
 
     def __init__(self, node: RaftNode, refusals: int) -> None:
         self.locks = node.sync[Locks]

@@ -1,4 +1,4 @@
-"""Queue, schedule, limits and configuration, run as the log runs them."""
+"""Queue, schedule, limits and configuration, run as they would be from the log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sequences of commands that nobody thought of, with restarts and changes of the leader."""
+"""Random sequences of commands, with restarts and leader changes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""States that are compared, and where values begin to differ."""
+"""Comparing states, and finding where two values start to differ."""
 
 from __future__ import annotations
 

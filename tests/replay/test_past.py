@@ -1,4 +1,4 @@
-"""What the files of a node still tell of its past."""
+"""How much history can be recovered from a node's files."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def entries(past: Past, behind: int = 0) -> list[tuple[int, int]]:
 def test_entries_come_once_in_the_order_of_the_log(tmp_path: Path) -> None:
     wal = log_in(tmp_path)
     append(wal, 1, 90)
-    append(wal, 70, 120, term=2, commit=69)  # another leader's, in place of what nobody had
+    append(wal, 70, 120, term=2, commit=69)  # a new leader replaces uncommitted entries
     wal.close()
     past = Past([str(tmp_path)])
     wanted = [(index, 1 if index < 70 else 2) for index in range(1, 121)]
@@ -94,7 +94,7 @@ def test_files_that_go_meanwhile_can_still_be_read(tmp_path: Path) -> None:
     wal = log_in(tmp_path)
     append(wal, 1, 200)
     past = Past([str(tmp_path)])
-    append(wal, 201, 210)  # and a node that goes on is not waited for
+    append(wal, 201, 210)  # entries that a running node adds later are not awaited
     wal.close()
     for path in tmp_path.iterdir():
         path.unlink()

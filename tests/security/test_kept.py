@@ -1,4 +1,4 @@
-"""What is made of files follows them while a node runs."""
+"""Objects that are built from files are rebuilt when the files change while a node runs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""TLS between a transport and a protocol, and how long strangers may stay in front of it."""
+"""TLS between a transport and a protocol, and how long unidentified clients may stay connected."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ WAIT_SECONDS = 20.0
 
 
 class Echo(asyncio.BufferedProtocol):
-    """Answers what it gets; after `stops_at` bytes it reads no more until it is told to."""
+    """Echoes what it receives. After `stops_at` bytes, it pauses reading until it is resumed."""
 
     def __init__(self, stops_at: int = 0) -> None:
-        self.room = memoryview(bytearray(7000))  # less than a record
+        self.room = memoryview(bytearray(7000))  # less than a TLS record
         self.heard = 0
         self.stops_at = stops_at
         self.ends: list[Exception | None] = []
@@ -119,7 +119,7 @@ def test_what_is_sent_arrives_and_the_end_is_answered(runs: Runs, tmp_path: Path
         assert await reader.readexactly(len(sent)) == sent
         assert len(world.lobby) == 0
         with socket.socket(fileno=os.dup(writer.get_extra_info("socket").fileno())) as sock:
-            sock.shutdown(socket.SHUT_WR)  # without a word of TLS, as when a client is killed
+            sock.shutdown(socket.SHUT_WR)  # no TLS shutdown, as when a client is killed
         assert await reader.read() == b"end"
         writer.close()
         await until(lambda: world.echo.ends == [None])

@@ -1,6 +1,7 @@
-"""A node that kills a leader when it applies the step of a move that a file in its folder names.
+"""A node that kills a leader when it applies a certain step of a move.
 
-The file holds the pid of the other group's leader, or nothing for this node itself.
+A file in the node's folder names the step. It holds the pid of the other group's leader, or is
+empty if this node should kill itself.
 """
 
 import os

@@ -13,7 +13,7 @@ UNFINISHED = ("queued", "copying", "frozen")
 
 
 def ask(node, *words, **options):
-    """Send a command, and return its reply as it is."""
+    """Send a command, and return its raw reply."""
     with node.client(protocol=3, **options) as client:
         client.response_callbacks.clear()
         return client.execute_command(*words)
@@ -52,7 +52,7 @@ class Groups:
         return redis.RedisCluster(LOOPBACK, self[0].port, **options)
 
     def wait_for_map(self, owners=1):
-        """Wait until all nodes show the same map, in which so many groups have slots."""
+        """Wait until all nodes show the same map, in which at least `owners` groups have slots."""
 
         def agree():
             nodes = [node for group in self.groups for node in group.running()]

@@ -26,7 +26,7 @@ def count_up(made, key, over):
 
 
 def add_members(made, over):
-    """redis-py repeats writes by itself, so it gets idempotent ones."""
+    """Add set members until `over` is set. redis-py retries writes, so they must be idempotent."""
     added = set()
     with made.client() as client:
         for number in count():

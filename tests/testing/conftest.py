@@ -1,3 +1,3 @@
-"""The fixture, whether or not the installed package has told pytest of it."""
+"""Provides the fixture, whether or not pytest has found the installed plugin."""
 
 from pyraft_fast.testing.plugin import cluster as cluster

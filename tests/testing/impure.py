@@ -1,4 +1,4 @@
-"""Writes that use the clock: one says so, the other comes to it by a name in its arguments."""
+"""Writes that use the clock: one directly, and one through a name in its arguments."""
 
 from __future__ import annotations
 

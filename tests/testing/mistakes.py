@@ -1,7 +1,7 @@
 """A program in which every command makes a mistake.
 
-Each is marked as fine, so that neither the look at its code nor the guard names it before nodes are
-compared.
+Each is marked as safe, so that neither the static check nor the guard reports it before the nodes
+are compared.
 """
 
 from __future__ import annotations

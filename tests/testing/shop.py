@@ -1,4 +1,4 @@
-"""A program with mistakes that only some orders of commands show."""
+"""A program with bugs that only some orders of commands expose."""
 
 from __future__ import annotations
 

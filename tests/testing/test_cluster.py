@@ -1,4 +1,4 @@
-"""Commands, time and faults as a test has them."""
+"""Commands, time and faults in a test cluster."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ def test_a_node_that_was_cut_off_catches_up(cluster: Cluster) -> None:
     orders = cluster[Orders]
     with cluster.cut(node=2):
         orders.add("a", "pen", 3)
-    with cluster.cut(1):  # it led
+    with cluster.cut(1):  # the leader
         assert cluster.node.nid != "1"
         orders.add("b", "pen", 3)
         cluster.restart()
@@ -271,7 +271,7 @@ def test_a_cluster_may_be_used_without_the_fixture() -> None:
         cluster[Mistakes].counter()
     with pytest.raises(ZeroDivisionError), Cluster(Mistakes) as cluster:
         cluster[Mistakes].counter()
-        raise ZeroDivisionError  # it says more
+        raise ZeroDivisionError  # more informative, so it wins
 
 
 class Cents(Machine, name="prices"):

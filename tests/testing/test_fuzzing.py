@@ -1,4 +1,4 @@
-"""Sequences that hypothesis makes up: what fails is found, shrunk and printed as a test."""
+"""Hypothesis generates sequences of commands. A failing one is shrunk and printed as a test."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each mistake that lets nodes differ makes a user's test fail, and is named by its command."""
+"""Each mistake that makes nodes diverge fails a user's test, with the name of the command."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import pytest
 from pyraft_fast.testing import Cluster
 from tests.testing import mistakes
 
-assert Cluster  # loaded once, and not for each session in here
+assert Cluster  # import it once, not in each nested pytest run
 pytest_plugins = ["pytester"]
 PROGRAM = """
 import pytest

@@ -1,4 +1,4 @@
-"""The examples of docs/testing-programs.md, with what the page says that they print."""
+"""The examples in docs/testing-programs.md print what the page says they do."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from pyraft_fast.testing import Cluster, fuzz
 
 pytest_plugins = ["pytester"]
 DOCS = Path(__file__).resolve().parents[2] / "docs"
-assert Cluster and fuzz  # loaded once, and not for each session in here
+assert Cluster and fuzz  # import them once, not in each nested pytest run
 
 
 def blocks(page: str, kind: str) -> list[str]:
-    """The examples of a page, without the comments behind their lines."""
+    """The examples on a page, without their trailing comments."""
     found = re.findall(rf"```{kind}\n(.*?)```", (DOCS / page).read_text(), re.DOTALL)
     return [re.sub(r" +#.*", "", text) for text in found]
 

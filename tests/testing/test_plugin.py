@@ -37,7 +37,7 @@ def test_both(cluster):
 
 @pytest.fixture
 def installed(tmp_path: Path) -> Path:
-    """What `pip install` leaves beside the package: the entry points of pyproject.toml."""
+    """Create the entry points from pyproject.toml, as `pip install` would."""
     section = re.search(r"\[project.entry-points.pytest11\]\n(.*?)\n\n", text := (
         ROOT / "pyproject.toml"
     ).read_text(), re.DOTALL)  # fmt: skip

@@ -1,4 +1,4 @@
-"""A lock with an end, for which others wait: time, waits and faults together."""
+"""An expiring lock with waiters, which combines time, blocking calls and faults."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_who_waits_for_a_lock_gets_it_when_it_ends_or_is_freed(cluster: Cluster)
     cluster.change_leader()
     locks.free("door")
     assert cid.get() is True
-    assert locks.take("door", "dan", 60)  # waits until it ends
+    assert locks.take("door", "dan", 60)  # waits until the lock expires
 
 
 def test_who_waits_at_a_node_that_restarts_is_told(cluster: Cluster) -> None:

@@ -28,7 +28,7 @@ MS = 1_000_000
 
 
 def facts(**others: Any) -> dict[str, Any]:
-    """What a leader of three knows, with one member that it never heard of."""
+    """The facts of a leader of three nodes, one of which it has never heard from."""
     tally, other, times = Tally(), Tally(), Times()
     tally.calls = 5
     tally.times.add(2000, 32)
@@ -68,11 +68,11 @@ def test_facts_come_out_as_numbers_in_base_units() -> None:
     found = exported()
     assert found["pyraft_clock_offset_seconds", ""] == -0.02
     assert found["pyraft_commands_total", "get"] == 5
-    assert ("pyraft_commands_total", "set") not in found  # nobody called it
+    assert ("pyraft_commands_total", "set") not in found  # never called
     assert found["pyraft_handler_seconds_total", "get"] == pytest.approx(32 * 2e-6)
     assert found["pyraft_member_lag_entries", '2"\n'] == 7
     assert found["pyraft_member_silence_seconds", '2"\n'] == 1.5
-    assert ("pyraft_member_silence_seconds", "3") not in found  # never heard of
+    assert ("pyraft_member_silence_seconds", "3") not in found  # never heard from
     assert found["pyraft_start_time_seconds", ""] == 990
 
 
