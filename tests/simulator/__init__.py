@@ -1,7 +1,8 @@
-"""A deterministic simulator of whole clusters: the product's code on a virtual machine park.
+"""A deterministic simulator of whole clusters: the product's code on simulated machines.
 
-One seed decides everything: when messages come, what is lost, which disk operation is the last one
-before the power goes. `simulate(seed)` runs one and raises `Violation` if a rule is broken.
+One seed decides everything: when messages arrive, which are lost, and which disk operation is the
+last before the power fails. `simulate(seed)` runs one seed and raises `Violation` if a rule is
+broken.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Many seeds, or one again.
+"""Run many seeds, or replay one.
 
 python -m tests.simulator --seeds 20000 [--first 1] [--jobs 2]
 python -m tests.simulator --replay 4711
@@ -19,11 +19,11 @@ from functools import partial
 from tests.simulator import Options, Report, Violation, simulate
 from tests.simulator.run import KINDS
 
-LINE_SECONDS = 5.0  # between two lines of progress
+LINE_SECONDS = 5.0  # between progress lines
 
 
 class Sums:
-    """What many runs were, together."""
+    """Totals over many runs."""
 
     def __init__(self) -> None:
         self.seeds = self.steps = self.operations = self.elections = 0
@@ -50,7 +50,7 @@ class Sums:
 
 
 def attempt(options: Options, seed: int) -> Report | str:
-    """One seed; the text of the violation if there is one."""
+    """Run one seed. Return its report, or the text of its violation."""
     try:
         return simulate(seed, options)
     except Violation as violation:
@@ -58,7 +58,7 @@ def attempt(options: Options, seed: int) -> Report | str:
 
 
 def outcomes(first: int, seeds: int, jobs: int, options: Options) -> Iterator[Report | str]:
-    """The seeds' outcomes, in any order."""
+    """Yield the outcome of each seed, in any order."""
     numbers = range(first, first + seeds)
     gc.collect()
     gc.freeze()
@@ -72,7 +72,7 @@ def outcomes(first: int, seeds: int, jobs: int, options: Options) -> Iterator[Re
 
 
 def soak(first: int, seeds: int, jobs: int, keep_going: bool, options: Options) -> int:
-    """Run many; 1 if any failed."""
+    """Run many seeds. Return 1 if any failed."""
     sums, failed = Sums(), 0
     began = said = time.monotonic()
     for outcome in outcomes(first, seeds, jobs, options):
@@ -105,7 +105,7 @@ def replay(seed: int, options: Options) -> int:
 
 
 def main() -> int:
-    """The command."""
+    """Run the command line."""
     parser = argparse.ArgumentParser(prog="python -m tests.simulator", description=__doc__)
     parser.add_argument("--seeds", type=int, default=100, help="how many seeds to run")
     parser.add_argument("--first", type=int, default=1, help="the first of them")

@@ -1,4 +1,4 @@
-"""What a deliberate bug is: a name, what it breaks, and the edits that make it."""
+"""A deliberate bug: its name, what it breaks, and the edits that introduce it."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from tests.simulator.edits import Edit, made
 
 @dataclass(frozen=True)
 class Bug:
-    """One bug; `seeds` is within how many, counted from 1, the simulator must catch it.
+    """One bug. The simulator must catch it within seeds 1 to `seeds`.
 
-    0: it was not caught so far, because it takes more faults at once than a run has, or because
-    another rule of the product takes its sting.
+    `seeds` is 0 if no run has caught it yet, either because it needs more simultaneous faults than
+    a run has, or because another rule of the product makes it harmless.
     """
 
     name: str
@@ -23,14 +23,14 @@ class Bug:
 
     @property
     def where(self) -> str:
-        """File and function of the first edit."""
+        """The file and function of the first edit."""
         return self.edits[0].where
 
     def apply(self) -> AbstractContextManager[None]:
-        """Run with this bug in force."""
+        """Return a context manager in which this bug is active."""
         return made(*self.edits)
 
 
 def bug(name: str, text: str, *edits: tuple[str, str, str], seeds: int = 0) -> Bug:
-    """A bug of edits (function, old text, new text)."""
+    """Build a bug from edits given as (function, old text, new text)."""
     return Bug(name, text, tuple(Edit(*edit) for edit in edits), seeds)

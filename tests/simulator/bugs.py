@@ -1,14 +1,14 @@
-"""The proof that the simulator can fail: deliberate bugs, and how many seeds it takes to see each.
+"""Show that the simulator can fail: inject bugs, and count the seeds it takes to catch each.
 
-python -m tests.simulator.bugs                        all that are caught, as a table
-python -m tests.simulator.bugs --all                  those too that were not caught so far
+python -m tests.simulator.bugs                        a table of the bugs that are caught
+python -m tests.simulator.bugs --all                  also those not caught so far
 python -m tests.simulator.bugs --only NAME            those whose name contains NAME
 python -m tests.simulator.bugs --seeds-max N --jobs J up to N seeds each, in J processes
 
 Each bug is a classic one, made by changing a few characters of the product's source in memory (see
-`edits`). It counts as caught by a seed only if a rule is broken, of the simulator or the product's
-own, and the same seed passes without the bug. An error that Python raises is no such rule, unless
-a handler raises it and a client is told. Exit status 1 if a bug gets away.
+`edits`). A seed catches a bug only if it breaks a rule of the simulator or the product, and passes
+without the bug. A plain Python exception does not count, unless a handler raises it and a client
+sees it. The exit status is 1 if a bug is not caught.
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ QUICK: Final[list[Bug]] = [bug for bug in BUGS if 0 < bug.seeds <= 40]
 SEEDS_MAX: Final = 600
 TEXT_MAX: Final = 100  # characters of a violation in the table
 HARNESS: Final = re.compile(r"(Attribute|Name|Type|Key|Index|Value|Overflow|UnboundLocal)Error")
-SHOWN: Final = "an error a client may see"  # the rule that errors of handlers break
+SHOWN: Final = "an error a client may see"  # the rule that a handler's exception breaks
 RULE: Final = re.compile(r".*(?:Broken: |invariant broken: )")
 
 FACTS: Final = re.compile(r":? \(")
 
 
 class Hunt(NamedTuple):
-    """What became of one bug. `seeds`: how many it took; 0: it got away. `text`: what was seen."""
+    """The result for one bug: the seeds it took (0 if not caught), and the violation's text."""
 
     name: str
     seeds: int
@@ -51,18 +51,18 @@ class Hunt(NamedTuple):
 
 
 def named(name: str) -> Bug:
-    """The bug of that name."""
+    """Return the bug with that name."""
     return next(bug for bug in BUGS if bug.name == name)
 
 
 def hunt(name: str, seeds_max: int, first: int = 1) -> Hunt:
-    """Run seeds from `first` on with the bug in force, until the simulator sees it."""
+    """Run seeds from `first` with the bug active, until the simulator catches it."""
     begin = time.monotonic()
     bug, crash = named(name), ""
     for seed in range(first, first + seeds_max):
         with bug.apply():
             text = _seen(seed)
-        if text and not _seen(seed):  # what fails without the bug too says nothing about it
+        if text and not _seen(seed):  # a seed that also fails without the bug proves nothing
             if SHOWN in text or not HARNESS.search(text):
                 return Hunt(name, seed - first + 1, text, time.monotonic() - begin)
             crash = text
@@ -70,7 +70,7 @@ def hunt(name: str, seeds_max: int, first: int = 1) -> Hunt:
 
 
 def _seen(seed: int) -> str:
-    """The violation that `seed` shows, in one line; "" for none."""
+    """Return the violation that `seed` finds as one line, or "" if it passes."""
     try:
         simulate(seed)
     except Violation as violation:
@@ -79,7 +79,7 @@ def _seen(seed: int) -> str:
 
 
 def hunt_all(names: list[str], seeds_max: int, jobs: int) -> Iterator[Hunt]:
-    """Hunt each of them, `jobs` at a time, in the order given."""
+    """Hunt the named bugs, `jobs` at a time, and yield the results in the order given."""
     if jobs == 1:
         yield from (hunt(name, seeds_max) for name in names)
         return
@@ -88,7 +88,7 @@ def hunt_all(names: list[str], seeds_max: int, jobs: int) -> Iterator[Hunt]:
 
 
 def shown(text: str) -> str:
-    """The rule that was broken, without its facts; of a node that stopped, its last words."""
+    """Return the broken rule without its details or, if a node stopped, its last message."""
     text = RULE.sub("", text)
     rule = FACTS.split(text, maxsplit=1)[0]
     return text[:TEXT_MAX] if rule == STOPPED else rule

@@ -1,4 +1,4 @@
-"""Bugs in the rules: elections, votes, replication, commit, reads, membership."""
+"""Bugs in the Raft core: elections, votes, replication, commit, reads and membership."""
 
 from __future__ import annotations
 

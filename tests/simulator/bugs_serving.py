@@ -1,4 +1,4 @@
-"""Bugs between consensus and clients: ring, sessions, reads, answers, time and dice."""
+"""Bugs between consensus and clients: ring, sessions, reads, replies, time and randomness."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _OWN: Final = (
     "head.start == self._proposer.start",
     "head.start == self._proposer.start"
     " and [b.number for b in list(self._proposer._sent)[:1]] == [head.batch]",
-)  # so that a copy of an own batch does not meet the check that batches apply in order
+)  # keeps a duplicate of the node's own batch from tripping the check on batch order
 
 SESSIONS: Final[list[Bug]] = [
     bug(

@@ -1,4 +1,4 @@
-"""Bugs on the way to the disk: what is written, synced, named, deleted and believed again."""
+"""Bugs in storage: what is written, synced, renamed, deleted and trusted on recovery."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Bugs in what clients wait for, hear, watch and share out."""
+"""Bugs in blocking commands, pub/sub, WATCH and consumer groups."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""What must hold at every step, seen from outside all nodes; and where it is looked at.
+"""The invariants that must hold at every step, and the hooks that check them from outside.
 
-The rules themselves are those of the core's own tests (`tests.core.invariants`). Here they are
-held over the whole product: what a turn of the driver brings, what goes on the wire, what a log
-on disk holds when it is opened again, and what reaches the state machine.
+The rules are those of the core's own tests (`tests.core.invariants`). Here they are applied to the
+whole product: the output of each driver turn, the messages on the wire, the contents of a reopened
+log, and the entries that reach the state machine.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from tests.simulator.machine import Machine
     from tests.simulator.run import Simulation
 
-NOW: list[Checks] = []  # the checks of the simulation that runs
+NOW: list[Checks] = []  # the checks of the running simulation
 STEPPED = (
     MessageKind.HEARTBEAT, MessageKind.HEARTBEAT_REPLY, MessageKind.APPEND_REPLY, MessageKind.READ,
     MessageKind.VOTE,
@@ -52,7 +52,7 @@ class Group(tuple[Any, ...]):
 
 
 class Durable:
-    """What one log must still hold after any crash, and what it may hold beyond that."""
+    """What one log must hold after any crash, and what else it may hold."""
 
     def __init__(self) -> None:
         self.first = 1
@@ -81,14 +81,14 @@ class Durable:
         self.pending.clear()
 
     def term_at(self, index: int) -> int:
-        """The term of the entry that is safe on disk there; 0 where a snapshot has it, else -1."""
+        """Return the term of the durable entry at `index`: 0 if in a snapshot, -1 if absent."""
         if index < self.first:
             return 0
         place = index - self.first
         return self.terms[place] if place < len(self.terms) else -1
 
     def explains(self, first: int, terms: list[int], vote: tuple[int, str]) -> bool:
-        """Is that what is durable, or that and a beginning of what was being written?"""
+        """Return whether this is the durable state plus a prefix of the pending writes, if any."""
         state = self.copy()
         groups = [*self.pending, *([self.begun] if self.begun else [])]
         for group in [None, *groups]:
@@ -103,13 +103,13 @@ class Durable:
 
 
 def _kept(value: Any) -> tuple[int, Any]:
-    """What a value is now: commands go on to change it in place."""
+    """Copy a value, because later commands change it in place."""
     code, plain = freeze(value)
     return code, dict(plain) if isinstance(plain, dict) else plain
 
 
 def loud(check: Callable[..., None]) -> Callable[..., None]:
-    """A broken rule ends the simulation, whatever the code that is looked at makes of the error."""
+    """Make a failed check end the simulation, even if the code under test catches the error."""
 
     @wraps(check)
     def checked(self: Checks, *facts: Any) -> None:
@@ -130,15 +130,15 @@ class Checks:
         self.rules = Invariants()
         self.steps = Steps(self)
         self.durable: dict[int, Durable] = {}
-        self.of_the_past: set[int] = set()  # nodes whose files were put back
-        self.states: dict[int, list[tuple[str, Any]]] = {}  # index -> what it left of its keys
+        self.of_the_past: set[int] = set()  # nodes whose files were rolled back
+        self.states: dict[int, list[tuple[str, Any]]] = {}  # index -> its keys' new values
         self.effects: list[list[Any]] = []  # commands that took effect, in order
         self.versions: dict[str, list[tuple[int, Any]]] = {}  # key -> its values by index
         self.commit_times: list[tuple[float, int]] = [(0.0, 0)]
         self.elections = 0
         self.reads = 0
 
-    # The core, once a turn
+    # The core, once per turn
 
     @loud
     def took(self, raft: CheckedRaft, work: Work) -> None:
@@ -154,7 +154,7 @@ class Checks:
             if work.entries:
                 self._leader_appends(raft, work)
         if work.entries and (raft.role is not Role.LEADER or raft.is_term_durable):
-            # Without its term on disk a sole voter is silent: what it writes may never have been.
+            # A sole voter is silent until its term is durable, so its entries may yet vanish.
             rules.log_matching(work.entries, raft.log.term(work.entries[0].index - 1))
         if work.commit > raft.seen_commit:
             self._committed(raft, work.commit)
@@ -168,7 +168,7 @@ class Checks:
             require(state.index >= floor, "linearizable reads", raft.nid, state, floor)
 
     def _leader_appends(self, raft: CheckedRaft, work: Work) -> None:
-        """A leader never changes what stands in its log."""
+        """Check that a leader never overwrites its own log."""
         first = work.entries[0].index
         term, last = raft.lead
         require(term != raft.term or first == last + 1, "leader append-only", raft.nid, last, first)
@@ -177,7 +177,7 @@ class Checks:
         open_ones = [index for index, _ in configs if index > raft.log.commit]
         require(len(open_ones) <= 1, "one membership change at a time", raft.nid, open_ones)
         if open_ones and len(configs) > 1:
-            configs[-1][1].check_follows(configs[-2][1])  # majorities of both have a node in common
+            configs[-1][1].check_follows(configs[-2][1])  # their majorities must overlap
             self.steps.left(raft, configs[-2][1], configs[-1][1])
 
     def _committed(self, raft: CheckedRaft, commit: int) -> None:
@@ -194,7 +194,7 @@ class Checks:
             self.commit_times.append((self.simulation.world.now, commit))
 
     def _on_majority(self, raft: CheckedRaft, index: int, term: int) -> None:
-        """What a leader calls committed is on the disks of a majority of the voters in force."""
+        """Check that a leader commits only what a majority of the current voters has on disk."""
         voters = raft.membership.voters
         holders = []
         for member in voters:
@@ -209,7 +209,7 @@ class Checks:
 
     @loud
     def sending(self, raft: CheckedRaft, message: Message) -> None:
-        """A vote goes out: it must be on disk, and be the only one of its term."""
+        """Check that an outgoing vote is on disk, and is the node's only vote in its term."""
         if message.kind == MessageKind.VOTE_REPLY and not message.flag:
             return
         self.rules.votes_are_kept(raft.incarnation, message)
@@ -224,24 +224,24 @@ class Checks:
 
     @loud
     def began(self, raft: CheckedRaft) -> None:
-        """A node starts."""
+        """Called when a node starts."""
         self.steps.began(raft)
 
     @loud
     def ticked(self, raft: CheckedRaft, role: Role, leader: str) -> None:
-        """A tick has passed."""
+        """Called after each tick."""
         self.steps.ticked(raft, role, leader)
 
     @loud
     def promising(self, raft: CheckedRaft, vote: str) -> None:
-        """A node gives its vote."""
+        """Called when a node casts its vote."""
         self.steps.promising(raft, vote, raft.taking)
 
     @loud
     def counting(self, raft: CheckedRaft, index: int) -> None:
-        """A node takes entries for committed.
+        """Called when a node marks entries as committed.
 
-        Looked at here, not when the turn ends: by then a newer membership may be in force.
+        The check cannot wait for the end of the turn, when a newer membership may be in force.
         """
         self.steps.counting(raft, index)
         if raft.role is Role.LEADER and index >= raft.log.first:
@@ -249,13 +249,13 @@ class Checks:
 
     @loud
     def voting(self, raft: CheckedRaft, term: int, candidate: str) -> None:
-        """A vote is decided on."""
+        """Called when a node decides on a vote."""
         if candidate not in ("", raft.nid):
             self.steps.voting(raft, term, candidate)
 
     @loud
     def acknowledging(self, raft: CheckedRaft, message: Message) -> None:
-        """Entries are acknowledged: they are on disk, and so is the term this is said in."""
+        """Check that acknowledged entries are on disk, along with the acknowledgement's term."""
         durable = self.durable[raft.incarnation]
         term = durable.vote[0]
         require(
@@ -267,7 +267,7 @@ class Checks:
 
     @loud
     def opened(self, wal: Wal, recovered: Any) -> None:
-        """A log was opened: nothing that was ever synced may be missing."""
+        """Check that a newly opened log has everything that was ever synced."""
         incarnation = recovered.identity.incarnation
         state = recovered.state
         entries = wal.read(wal.first, wal.last + 1, READ_BYTES) if wal.last >= wal.first else []
@@ -286,7 +286,7 @@ class Checks:
         self.simulation.incarnations[incarnation] = recovered.identity.nid
 
     def put_back(self, incarnation: int) -> None:
-        """A person has replaced a node's files by older ones."""
+        """Record that the operator replaced a node's files with older ones."""
         del self.durable[incarnation]
         self.of_the_past.add(incarnation)
 
@@ -294,7 +294,7 @@ class Checks:
 
     @loud
     def applying(self, applier: Any, record: Any) -> None:
-        """What reaches a state machine is what was committed, and is in order."""
+        """Check that a state machine receives only committed entries, in order."""
         head = _entry.header(record)
         if head.kind in LOG_KINDS:
             known = self.rules.committed.get(head.index)
@@ -305,13 +305,13 @@ class Checks:
 
     @loud
     def applied(self, applier: Any, record: Any, took_effect: bool) -> None:
-        """Every state machine makes the same of an entry."""
+        """Check that an entry has the same effect on every state machine."""
         head = _entry.header(record)
         self.steps.applied(applier._host.nid, head)
         if head.kind != _entry.KIND_COMMANDS or not head.count:
             return
         databases = applier._host.store.databases
-        keys: dict[Any, None] = {}  # with the offset of their database, if that is not 0
+        keys: dict[Any, None] = {}  # paired with their database's offset, unless that is 0
         commands = _entry.decode_record(record)
         for offset, words in commands:
             words = words[CARRIED:] if words[0] == ONCE else words
@@ -339,7 +339,7 @@ class Checks:
 
     @loud
     def read(self, pending: Any, value: Any) -> None:
-        """A read of any level shows a state that was, and not one older than its level allows."""
+        """Check that a read sees a state that existed, and is as fresh as its level requires."""
         index = pending.index
         versions = self.versions.get(pending.key, [])
         place = bisect_right(versions, index, key=lambda version: version[0])
@@ -358,9 +358,10 @@ class Checks:
 
     @loud
     def node_failed(self, machine: Machine, text: str) -> None:
-        """A node stopped by itself: a fault that it met must be the reason, and it must say so."""
+        """Check that a node stops itself only because of an injected fault, and names that
+        fault."""
         if machine.wants_out and text.startswith("the cluster refuses this node"):
-            return  # it was removed before it knew that it had been taken in
+            return  # it was removed before it learned that it had joined
         if text == "the node was stopped while it started" and machine.is_told_to_stop:
             return
         if text.startswith("the consensus process ended") and machine.child_kills >= DEATHS_MAX:
@@ -376,12 +377,12 @@ class Checks:
                 f"{path} is damaged at " if ".log" in path else " newest valid snapshot ends at "
                 for path in disk.rotten
             ]
-        # A snapshot that cannot be written stops nobody.
+        # A failure to write a snapshot must not stop a node.
         require(any(fault in text for fault in faults), STOPPED, machine.nid, text)
 
 
 class CheckedRaft(Raft):
-    """The core, looked at whenever its effects are taken."""
+    """The core, checked whenever its effects are taken."""
 
     def __init__(self, *arguments: Any, **named: Any) -> None:
         super().__init__(*arguments, **named)
@@ -389,7 +390,7 @@ class CheckedRaft(Raft):
         self.seen_commit = self.log.first - 1
         self.lead = (0, 0)  # (term, last entry) it wrote as a leader
         self.floors: dict[int, int] = {}
-        self.taking: Message | None = None  # the message that is being taken
+        self.taking: Message | None = None  # the message being processed
         NOW[-1].began(self)
 
     def tick(self, now_ms: int) -> None:
@@ -427,7 +428,7 @@ class CheckedRaft(Raft):
 
 
 class CheckedDriver(Driver):
-    """The driver, looked at where votes and acknowledgements leave it."""
+    """The driver, checked as it sends votes and acknowledgements."""
 
     def _send(self, outgoing: Sequence[Message]) -> None:
         for message in outgoing:
@@ -439,16 +440,16 @@ class CheckedDriver(Driver):
 
 
 def appended(state: Any, records: Sequence[bytes]) -> Group:
-    """What a group of the log changes."""
+    """Describe the change that appending a group makes to the log."""
     heads = [_entry.header(record) for record in records]
     first = heads[0].index if heads else 0
     return Group(("append", state.term, state.vote, first, [head.term for head in heads]))
 
 
 class CheckedWal(Wal):
-    """The log, with a memory of what was synced that no crash can reach."""
+    """The log, with a record of what was synced that survives any crash."""
 
-    is_open = False  # before that it writes what it found once more
+    is_open = False  # while opening, the log rewrites what it found
 
     @classmethod
     def open(cls, *arguments: Any, **named: Any) -> tuple[Wal, Any]:  # type: ignore[override]
@@ -510,7 +511,7 @@ class CheckedWal(Wal):
 
 
 class CheckedApplier(Applier):
-    """The state machine's driver, looked at record by record."""
+    """The applier, checked at every record."""
 
     def record(self, record: Any) -> None:
         NOW[-1].applying(self, record)

@@ -1,4 +1,4 @@
-"""Clients: a few, each one command at a time at any node, and the history of what they saw."""
+"""A few clients that each send one command at a time to any node, and their recorded history."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ if TYPE_CHECKING:
 
 KINDS = ("set", "append", "incr", "lock")
 LOCKING = ("setnx", "setnx", "del")  # most of these change nothing
-BURSTS = (1, 1, 1, 4, 16)  # nobody waits for them, so a leader cut off gathers a long log
-ONCE_SHARE = 0.3  # of the writes, which are sent until they are answered
+BURSTS = (1, 1, 1, 4, 16)  # unawaited writes, so that an isolated leader builds up a long log
+ONCE_SHARE = 0.3  # the share of writes that are retried until they are answered
 LINEARIZABLE = "linearizable"
-JUDGED = (LINEARIZABLE, "lease")  # levels whose reads must fit into one order with all writes
-LONG_SECONDS = 1.5  # between two long values, at most
+JUDGED = (LINEARIZABLE, "lease")  # levels whose reads must be linearizable with all writes
+LONG_SECONDS = 1.5  # the longest gap between two long values
 SCRIPT = """
     local now, drawn = redis.call('time'), math.random(100)
     redis.call('sadd', KEYS[1], ARGV[1], drawn)
@@ -46,7 +46,7 @@ ASIDE = (
 
 
 class Pending:
-    """A command under way."""
+    """A command in flight."""
 
     __slots__ = (
         "argument", "client", "index", "invoked", "is_in_doubt", "is_ok", "is_over", "is_taken",
@@ -63,15 +63,15 @@ class Pending:
         self.argument = argument
         self.invoked = machine.world.now
         self.is_over = self.is_ok = False
-        self.is_taken = False  # its node has it
+        self.is_taken = False  # its node has received it
         self.level = LINEARIZABLE
-        self.index = 0  # what its node had applied when it ran
-        self.once: tuple[str, ...] = ()  # in front of a write that is sent until it is answered
-        self.is_in_doubt = False  # that was sent again
+        self.index = 0  # the node's applied index when the command ran
+        self.once: tuple[str, ...] = ()  # the prefix of a write that is retried until answered
+        self.is_in_doubt = False  # the write has been retried
 
 
 class Client:
-    """One client's rhythm and favourite node."""
+    """One client's pace and preferred node."""
 
     def __init__(self, number: int, think: float, sticky: float) -> None:
         self.name = f"c{number}"
@@ -95,8 +95,8 @@ class Clients:
         self.asking = True
         self.answered = 0
         self.results: dict[str, int] = {}
-        self.watches = 0  # that `_watch` began
-        self.doubts = 0  # whether what a node had taken happened
+        self.watches = 0  # how many `_watch` has started
+        self.doubts = 0  # commands that a node received, and whose outcome is unknown
 
     def begin(self, count: int, keys: int, think: float) -> None:
         rng = self.random
@@ -107,7 +107,7 @@ class Clients:
             self._later(client)
 
     def begin_long(self, bytes_max: int) -> None:
-        """From now on somebody sets a long value now and then, and waits for no answer."""
+        """Start setting a long value now and then, without waiting for the reply."""
         if bytes_max:
             delay = self.random.uniform(0.1, LONG_SECONDS)
             self.world.harness.after(delay, self._next_long, bytes_max)
@@ -124,7 +124,7 @@ class Clients:
         self.begin_long(bytes_max)
 
     def go_on(self) -> None:
-        """Begin to ask again."""
+        """Resume sending commands."""
         self.asking = True
         for client in self.clients:
             self._later(client)
@@ -175,7 +175,7 @@ class Clients:
         return pending
 
     def _aside(self, machine: Machine, words: tuple[Any, ...]) -> None:
-        """A command whose answer nobody looks at; a number in front is the offset of a database."""
+        """Send a command and ignore the reply. A leading integer is a database offset."""
         service = machine.service
         offset, words = (words[0], words[1:]) if type(words[0]) is int else (0, words)
         if words[0] == "watch":
@@ -185,7 +185,8 @@ class Clients:
         service.shard.settle()
 
     def _watch(self, machine: Machine, keys: list[str]) -> None:
-        """Watch keys; a little later write if none has changed, as each node finds for itself."""
+        """Watch keys, then write shortly after if none has changed. Each node decides on its
+        own."""
         service = machine.service
         self.watches += 1
         name = [service.shard.applier.incarnation, service.shard.proposer.start, -self.watches]
@@ -210,7 +211,7 @@ class Clients:
         pending.is_taken = True
         if pending.kind in LOCKING and self.random.random() < 0.5:
             row = service.front.rows.find_at(0, pending.kind)
-            row.idle_score = 48  # such writes are taken for idle, rightly or not
+            row.idle_score = 48  # guess that such writes change nothing, rightly or not
         call = SimCall(words, 0, future)
         call.pending = pending
         call.level = service.shard.read_queue.level(parse_level(pending.level))
@@ -236,7 +237,7 @@ class Clients:
             self._over(pending, Outcome.OK, value)
 
     def _carried(self, value: Any) -> Any:
-        """What RAFT.ONCE answered, as the write inside would have."""
+        """Convert a reply of RAFT.ONCE into the reply of the write that it wraps."""
         if not isinstance(value, dict):
             return value
         parser = ReplyParser(text=True)
@@ -245,7 +246,7 @@ class Clients:
         return answer
 
     def _send_again(self, pending: Pending) -> None:
-        """A write with a number, whose answer was lost: the same one, to any node."""
+        """Resend a numbered write whose reply was lost, to any node."""
         ups = [each for each in self.simulation.machines.values() if each.is_up and each.service]
         if pending.is_over:
             return
@@ -284,23 +285,23 @@ class Clients:
             self._later(pending.client)
 
     def node_died(self, machine: Machine) -> None:
-        """The connections to a node ended."""
+        """End the commands in flight at a node that died."""
         for pending in [each for each in self.pending if each.machine is machine]:
             outcome = Outcome.FAILED if pending.kind == "get" else Outcome.UNKNOWN
             self._over(pending, outcome, None)
 
-    # Afterwards
+    # Final checks
 
     def judge(self) -> None:
-        """Is there one order that explains what all clients saw?"""
+        """Check that the history is linearizable."""
         for pending in list(self.pending):
             self._over(pending, Outcome.UNKNOWN, None)
-        self._judge_appends()  # quick, where the search below takes long to give up
+        self._judge_appends()  # fails fast where the search below would take long to give up
         complaints = judge(self.history)
         require(not complaints, "linearizability", "\n".join(complaints))
 
     def _judge_appends(self) -> None:
-        """Each acknowledged append shows once in the end, each unknown one at most once."""
+        """Check that acknowledged appends appear exactly once, and unknown ones at most once."""
         last: dict[str, Operation] = {}
         for op in self.history:
             if op.kind == "get" and op.outcome is Outcome.OK:
@@ -314,12 +315,12 @@ class Clients:
             shown = (end.result or "").count(op.argument)
             allowed = {Outcome.OK: (1,), Outcome.FAILED: (0,), Outcome.UNKNOWN: (0, 1)}
             if op.outcome is Outcome.OK and op.returned > end.invoked:
-                continue  # it was still under way
+                continue  # it was still in flight
             require(shown in allowed[op.outcome], "one effect of each write", str(op), shown)
 
 
 class SimCall(Call):
-    """A command whose client wants to know what had been applied when it was answered."""
+    """A command that records the applied index at the time of its reply."""
 
     __slots__ = ("pending",)
 

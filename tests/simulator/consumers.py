@@ -1,7 +1,8 @@
-"""Clients that add to a stream, and consumers of a group that share its entries out.
+"""Clients that add to a stream, and a consumer group that shares its entries.
 
-Ids grow with the time of what asked for them. An entry is new to one consumer, comes to others only
-by a claim, and never again once it was acknowledged. In the end each has been delivered.
+IDs must grow in the order of the commands that created them. Each entry is delivered as new to one
+consumer, reaches others only through a claim, and is never delivered after its acknowledgement. By
+the end, every entry has been delivered.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ Id = tuple[int, int]
 
 
 class Step(NamedTuple):
-    """One command about the stream, with the ids in its answer, if it had one."""
+    """One stream command, with the IDs in its reply, if it got one."""
 
     begun: float
     ended: float
@@ -30,13 +31,13 @@ class Step(NamedTuple):
 
 
 def id_of(word: str) -> Id:
-    """An id as it grows."""
+    """Parse an ID into a tuple that sorts in stream order."""
     milliseconds, _, number = word.partition("-")
     return int(milliseconds), int(number)
 
 
 class Consumers(Kind):
-    """Those who add, and those who read."""
+    """The producers and consumers of one stream."""
 
     name = "streams"
 
@@ -45,7 +46,7 @@ class Consumers(Kind):
         self.steps: list[Step] = []
         self.texts: dict[str, Any] = {}  # text of an entry -> the answer to its XADD
         self.delivered: dict[Id, str] = {}
-        self.patient: list[asyncio.Future[Any]] = []  # answers that consumers wait for to the end
+        self.patient: list[asyncio.Future[Any]] = []  # replies that are awaited until the end
         for _ in range(WRITERS):
             self.spawn(self._add())
         for consumer in NAMES:
@@ -71,7 +72,7 @@ class Consumers(Kind):
                     await self._acknowledge(client, entry_id)
 
     async def _read(self, client: Client, consumer: str, what: str, count: str) -> list[Id]:
-        """Ask for entries in one of the ways; returns the ids of those that came."""
+        """Ask for entries in the way that `what` names, and return the IDs received."""
         world, rng = self.simulation.world, self.random
         begun = world.now
         if what == "claim":
@@ -117,7 +118,8 @@ class Consumers(Kind):
         return is_read or all(answer.done() for answer in self.patient)
 
     async def settle(self) -> None:
-        """Each entry is pending at one consumer at most; then one of them does what is left."""
+        """Check that no entry is pending at two consumers, then let one consumer finish the
+        rest."""
         client = Client(self.lines)
         await client.insist("xgroup", "create", self.stream, GROUP, "0", "mkstream")
         owners: dict[Id, str] = {}
@@ -137,7 +139,7 @@ class Consumers(Kind):
         left = await client.ask("xpending", self.stream, GROUP)
         self.require(left[0] == 0, "nothing is left to be done", left)
 
-    # Afterwards
+    # Final checks
 
     def judge(self) -> None:
         self._judge_ids()

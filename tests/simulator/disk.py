@@ -1,8 +1,8 @@
-"""A machine's disk in memory: what is seen, and what survives a loss of power.
+"""An in-memory disk that tracks both what reads see and what survives a power loss.
 
-Between two syncs of a file each 512-byte sector may arrive in any of its versions, independently of
-the others; changes of the folder arrive in any subset until the folder is synced. A machine may
-end at any operation: before it, in the middle of it, or after it (`arm`).
+Between two syncs of a file, each 512-byte sector may persist in any of its versions, independently
+of the others. Until the folder is synced, any subset of its changes may persist. A machine can
+crash before, during or after any operation (see `arm`).
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class File:
 
 
 class Trap(NamedTuple):
-    """Where the machine (`power`) or the process will end."""
+    """A point at which the process crashes, or the whole machine if `power` is set."""
 
     phase: str
     power: bool
@@ -48,46 +48,46 @@ class Disk:
     ) -> None:
         self.random = rng
         self.count = count  # called when a fault strikes
-        self.ended = ended  # called when a trap springs, with what was being done
+        self.ended = ended  # called with the operation when a trap fires
         self.files: dict[str, File] = {}
         self.durable_names: dict[str, File] = {}
         self.changes: list[tuple[str, str, File]] = []  # (removed, added, file), unsynced
         self.open_files: dict[int, File] = {}
         self.next_fd = 1000
         self.capacity: int | None = None
-        self.was_short = False  # there was a bound when somebody asked for it
+        self.was_short = False  # free space was queried while the capacity was limited
         self.short_writes = 0.0
         self.sync_failures = 0
         self.traps: dict[str, list[int | Trap]] = {}
         self.is_dead = False
-        self.faults: list[tuple[str, str]] = []  # (file, error) that this node has met
-        self.rotten: list[str] = []  # files with a bit that changed by itself
+        self.faults: list[tuple[str, str]] = []  # the (file, error) faults this node has seen
+        self.rotten: list[str] = []  # files with a flipped bit
 
     # Faults
 
     def arm(self, operation: str, count: int, trap: Trap) -> None:
-        """Let the `count`-th next `operation` be the last."""
+        """Crash at the `count`-th `operation` from now."""
         self.traps[operation] = [count, trap]
 
     def disarm(self) -> None:
-        """No more faults."""
+        """Stop injecting faults."""
         self.traps.clear()
         self.capacity = None
         self.short_writes = 0.0
         self.sync_failures = 0
 
     def _fault(self, number: int, path: str) -> OSError:
-        """The error of a fault that is let loose now."""
+        """Record a fault and return its error."""
         error = OSError(number, os.strerror(number))
         self.faults.append((path, error.strerror))
         return error
 
     def fill(self, room: int) -> None:
-        """From now on only so many more bytes fit."""
+        """Leave space for only `room` more bytes."""
         self.capacity = sum(len(file.live) for file in self.files.values()) + room
 
     def rot(self) -> str:
-        """Change one synced byte of one file; says where, or "" if there is nothing."""
+        """Corrupt one synced byte of one file. Return its location, or "" if there is none."""
         names = [name for name in sorted(self.files) if self.files[name].durable]
         if not names:
             return ""
@@ -103,7 +103,7 @@ class Disk:
         return f"{os.path.basename(name)} at {offset}"
 
     def drop_descriptors(self) -> None:
-        """The processes are gone; the machine is not."""
+        """Close all files, as when the processes die but the machine stays up."""
         self.open_files.clear()
         self.is_dead = False
 
@@ -161,11 +161,11 @@ class Disk:
         file.live = bytearray(durable)
 
     def copy(self) -> dict[str, bytes]:
-        """What the files hold, as somebody copies them while no process has them open."""
+        """Return the files' contents, like a backup taken while no process has them open."""
         return {name: bytes(file.live) for name, file in self.files.items()}
 
     def put_back(self, copy: dict[str, bytes]) -> None:
-        """The operator empties the folder and copies the files of that time into it."""
+        """Empty the folder and restore a backup into it."""
         self.wipe()
         for name, data in copy.items():
             file = File()
@@ -173,14 +173,14 @@ class Disk:
             self.files[name] = self.durable_names[name] = file
 
     def wipe(self) -> None:
-        """The operator empties the folder."""
+        """Empty the folder."""
         self.files.clear()
         self.rotten.clear()
         self.durable_names.clear()
         self.changes.clear()
 
     def _trap(self, operation: str, name: str) -> Trap | None:
-        """The trap that springs at this operation."""
+        """Return the trap that fires at this operation, if any."""
         if self.is_dead:
             raise PowerLoss
         armed = self.traps.get(operation)
@@ -199,7 +199,7 @@ class Disk:
         return trap
 
     def _is_half(self, trap: Trap | None) -> bool:
-        """Does the operation have no effect after all?"""
+        """Decide whether an interrupted operation has no effect."""
         return trap is not None and trap.phase == DURING and self.random.random() < 0.5
 
     # The interface
@@ -258,7 +258,7 @@ class Disk:
             chunk = self._fitting(file, chunk, offset)
         if self.short_writes and len(chunk) > 1 and self.random.random() < self.short_writes:
             whole = len(chunk)
-            chunk = self._torn(chunk, offset) or chunk  # systems copy by the page
+            chunk = self._torn(chunk, offset) or chunk  # the kernel copies page by page
             if len(chunk) < whole:
                 self.count("short writes")
         if trap is not None and trap.phase == DURING:
@@ -275,7 +275,7 @@ class Disk:
         return len(chunk)
 
     def _torn(self, chunk: bytes, offset: int) -> bytes:
-        """The beginning of a write: whole sectors, or of a killed process whole pages."""
+        """Return a prefix of a write: whole sectors, or whole pages if the process is killed."""
         end = offset + self.random.randrange(len(chunk) + 1)
         return chunk[: max(0, end // SECTOR * SECTOR - offset)]
 
@@ -302,7 +302,7 @@ class Disk:
         if self.sync_failures:
             self.sync_failures -= 1
             self.count("failed sync")
-            seen = bytearray(file.live)  # the system takes the bytes for clean and shows them
+            seen = bytearray(file.live)  # the kernel marks the pages clean and still serves them
             self._settle(file)
             file.live = seen
             raise self._fault(errno.EIO, self._name(file))

@@ -1,10 +1,9 @@
-"""Deliberate bugs: a few characters of the product's source, changed while a test runs.
+"""Deliberate bugs, made by changing a few characters of the product's source while a test runs.
 
-An `Edit` names a function and replaces one place in its source by another. The changed source is
-compiled where the function lives, and its code is put into the very function object, so whoever
-holds a reference to it (tables, imports, methods) runs the bug, without a copy of the product. An
-edit whose place is not in the source any more fails loudly: then the product has moved on, and the
-bug is to be written anew.
+An `Edit` names a function and replaces one piece of its source. The new source is compiled with the
+function's globals, and its code is swapped into the existing function object. Every reference to
+the function (tables, imports, methods) then runs the bug, and the product need not be copied. An
+edit that no longer matches the source fails loudly, and the bug must then be rewritten.
 """
 
 from __future__ import annotations
@@ -23,12 +22,12 @@ ROOM = "pyraft_fast."
 
 
 class Misfit(Exception):
-    """An edit does not fit the product's source any more."""
+    """An edit no longer matches the product's source."""
 
 
 @dataclass(frozen=True)
 class Edit:
-    """In `function` ("core.raft:Raft.step") the text `old`, found once, becomes `new`."""
+    """Replaces `old`, which must occur once, with `new` in `function` ("core.raft:Raft.step")."""
 
     function: str
     old: str
@@ -36,13 +35,13 @@ class Edit:
 
     @property
     def where(self) -> str:
-        """File and function, for people."""
+        """The file and function, for display."""
         module, name = self.function.split(":")
         return f"{module.replace('.', '/')}.py {name}"
 
 
 def find(name: str) -> FunctionType:
-    """The function object behind "core.raft:Raft.step"; of a property, its getter."""
+    """Return the function for a name like "core.raft:Raft.step", or a property's getter."""
     module, path = name.split(":")
     found: Any = importlib.import_module(ROOM + module)
     for part in path.split("."):
@@ -63,7 +62,7 @@ def _source(name: str) -> str:
 
 @cache
 def changed(name: str, edits: tuple[Edit, ...]) -> CodeType:
-    """The code of function `name` with `edits` made. Raises Misfit."""
+    """Return the code of function `name` with `edits` applied. Raises Misfit."""
     function = find(name)
     source = _source(name)
     for edit in edits:
@@ -73,7 +72,7 @@ def changed(name: str, edits: tuple[Edit, ...]) -> CodeType:
     lines = source.splitlines()
     while not lines[0].startswith(("def ", "async def ")):  # decorators, of any length
         del lines[0]
-    flags = annotations.compiler_flag  # of the import above, which the product's files have too
+    flags = annotations.compiler_flag  # the product's files have the same __future__ import
     compiled = compile("\n".join(lines), f"<bug in {name}>", "exec", flags, dont_inherit=True)
     space = dict(function.__globals__)
     exec(compiled, space)
@@ -85,7 +84,7 @@ def changed(name: str, edits: tuple[Edit, ...]) -> CodeType:
 
 @contextlib.contextmanager
 def made(*edits: Edit) -> Iterator[None]:
-    """Run with `edits` in force; everything is as before afterwards. Raises Misfit."""
+    """Apply `edits` inside the block, and undo them afterwards. Raises Misfit."""
     names = dict.fromkeys(edit.function for edit in edits)
     codes = [
         (find(name), changed(name, tuple(edit for edit in edits if edit.function == name)))

@@ -235,7 +235,7 @@ class Pair:
                         for process in victim.pause("both"):
                             self.world.harness.after(1.0, process.go_on)
 
-    # The run
+    # Running
 
     def wait(self, rule, condition):
         is_met = self.world.run(self.world.now + HEAL_SECONDS, condition)

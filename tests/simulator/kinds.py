@@ -1,8 +1,8 @@
-"""What the clients with connections of their own have in common, by kind of command.
+"""The shared base of the clients that have their own connections, grouped by kind of command.
 
-Each kind has coroutines that ask nodes while everything goes wrong, and rules for what they saw. It
-plays twice in a run: among the faults, and once more when all is well and only what is planned
-happens. Then nobody may be left in doubt.
+Each kind has coroutines that send commands, and rules for the replies. A kind plays twice in a run:
+during the faults, and again on a healthy cluster where only planned events happen. In the second
+phase no command may end in doubt.
 """
 
 from __future__ import annotations
@@ -18,21 +18,21 @@ from tests.simulator.lines import Line, Lines, is_doubtful, is_refused
 if TYPE_CHECKING:
     from tests.simulator.run import Simulation
 
-REST_SECONDS: Final = 3.0  # until who waits has what is there
-SETTLE_SECONDS: Final = 0.2  # in which what was taken for somebody who left is put back
-END_SECONDS: Final = 10.0  # until all clients have come to an end in a cluster that is well
-PAUSE_SECONDS: Final = 0.05  # of a client that was refused
+REST_SECONDS: Final = 3.0  # for blocked clients to receive what is available
+SETTLE_SECONDS: Final = 0.2  # for a node to put back what it popped for a client that left
+END_SECONDS: Final = 10.0  # for all clients to finish on a healthy cluster
+PAUSE_SECONDS: Final = 0.05  # how long a client pauses after a refusal
 
 
 class Client:
-    """Somebody with one connection at a time."""
+    """A client with one connection at a time."""
 
     def __init__(self, lines: Lines) -> None:
         self.lines = lines
         self.line: Line | None = None
 
     async def dial(self) -> Line:
-        """The connection; a new one if the last one ended."""
+        """Return the connection, or a new one if it has ended."""
         if self.line is None or self.line.ended.done():
             self.line = await self.lines.find()
         return self.line
@@ -49,20 +49,20 @@ class Client:
         return answer
 
     async def insist(self, *words: Any) -> Any:
-        """Ask until it is not refused: a new cluster has to agree on what commands mean first."""
+        """Retry while refused. A new cluster must first agree on what its commands mean."""
         while is_refused(answer := await self.ask(*words)):
             pass
         return answer
 
     def leave(self) -> None:
-        """Close the connection, whatever is under way."""
+        """Close the connection, even with commands in flight."""
         if self.line is not None:
             self.line.leave()
             self.line = None
 
 
 class Kind:
-    """The clients of one kind, and what they know. `is_calm`: nothing goes wrong."""
+    """The clients of one kind, and what they have seen. `is_calm` means there are no faults."""
 
     name: ClassVar[str]
 
@@ -73,65 +73,65 @@ class Kind:
         self.random = Random(f"{simulation.seed} {self.name} {is_calm}")
         self.prefix = "calm " if is_calm else ""  # of its keys
         self.tasks: list[asyncio.Task[Any]] = []
-        self.resting: asyncio.Future[None] = self.lines.loop.create_future()  # they ask no more
-        self.over: asyncio.Future[None] = self.lines.loop.create_future()  # they wait no more
+        self.resting: asyncio.Future[None] = self.lines.loop.create_future()  # stop sending
+        self.over: asyncio.Future[None] = self.lines.loop.create_future()  # stop waiting
         self.count = 0
 
     def begin(self) -> None:
-        """Let the clients come."""
+        """Start the clients."""
         raise NotImplementedError
 
     def is_at_rest(self) -> bool:
-        """Whether nobody waits for something that is there."""
+        """Return whether no client is waiting for something that is available."""
         return True
 
     async def settle(self) -> None:
-        """Look at what can be seen only when everybody has ended; all nodes are well."""
+        """Run the checks that need finished clients and a healthy cluster."""
 
     def judge(self) -> None:
-        """What was seen must fit together; all nodes have applied the whole log."""
+        """Check that the observations are consistent. All nodes have applied the whole log."""
         raise NotImplementedError
 
-    # For these
+    # Helpers for subclasses
 
     def key(self, name: str) -> str:
         """The name of a key of this kind."""
         return self.prefix + name
 
     def spawn(self, client: Coroutine[Any, Any, Any]) -> None:
-        """One more client."""
+        """Start one more client."""
         self.tasks.append(self.lines.spawn(client))
 
     def next_name(self) -> str:
-        """One that nothing else has."""
+        """Return a unique name."""
         self.count += 1
         return f"{self.prefix}{self.count}"
 
     async def think(self, seconds: float) -> bool:
-        """Pause for about so long, or longer beside other kinds; whether to go on then."""
+        """Pause for about `seconds` per kind in the run. Return whether to continue."""
         seconds *= len(self.simulation.shape.kinds)
         await asyncio.sleep(self.random.expovariate(1 / seconds))
         return not self.resting.done()
 
     async def wait(self, answer: asyncio.Future[Any], seconds: float | None = None) -> bool:
-        """Wait for an answer, at most to the end; whether it is there."""
+        """Wait for a reply, at most until the phase ends. Return whether it arrived."""
         await asyncio.wait(
             [answer, self.over], timeout=seconds, return_when=asyncio.FIRST_COMPLETED
         )
         return answer.done()
 
     def data(self) -> dict[Any, Any]:
-        """What all nodes hold."""
+        """Return the data, which is the same on all nodes."""
         members = self.simulation.members()
         return members[0].host.store.data if members and members[0].host is not None else {}
 
     def require(self, condition: object, rule: str, *facts: Any) -> None:
-        """A rule of this kind."""
+        """Check a rule, and name the phase if it is broken."""
         require(condition, rule, "when all is well" if self.is_calm else "among faults", *facts)
 
 
 class Kinds:
-    """Those that a run has."""
+    """The kinds of clients in one run."""
 
     def __init__(self, simulation: Simulation, kinds: list[type[Kind]]) -> None:
         self.simulation = simulation
@@ -140,19 +140,19 @@ class Kinds:
         self.played: list[Kind] = []
 
     def begin(self, is_calm: bool) -> None:
-        """Let clients come."""
+        """Start the clients of every kind."""
         self.playing = [kind(self.simulation, is_calm) for kind in self.kinds]
         for kind in self.playing:
             kind.begin()
 
     def rest(self) -> None:
-        """Let them ask for nothing more; who waits goes on waiting."""
+        """Stop sending new commands. Blocked clients keep waiting."""
         for kind in self.playing:
             if not kind.resting.done():
                 kind.resting.set_result(None)
 
     def end(self) -> None:
-        """Let them end, and look at what is left. All nodes are well."""
+        """Let the clients finish, and check what is left. All nodes are healthy."""
         world, playing = self.simulation.world, self.playing
         if not playing:
             return
@@ -178,7 +178,7 @@ class Kinds:
             [task.get_coro() for task in tasks if not task.done()],
         )
         for task in tasks:
-            task.result()  # the run may end before it is told what the last one raised
+            task.result()  # the run may end before the last task's exception is reported
 
     def judge(self) -> None:
         """See `Kind.judge`."""

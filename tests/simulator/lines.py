@@ -1,8 +1,9 @@
-"""Connections of clients: RESP on a wire with delays, into the product's own `Connection`.
+"""Client connections: RESP over a delayed wire into the product's own `Connection`.
 
-The other clients hand their commands to the service. Whoever waits, listens or watches does so as a
-connection, so these have one. A client is a coroutine that sends and awaits; what the node wrote to
-a client that has left is kept, too, since whoever judges must know what was given away.
+The clients in `clients` pass their commands straight to the service. Blocking, subscribing and
+watching need a connection, so those clients use a `Line`. Each client is a coroutine that sends and
+awaits. Replies to a client that has left are kept too, because the checks must know what the node
+handed out.
 """
 
 from __future__ import annotations
@@ -21,40 +22,40 @@ if TYPE_CHECKING:
     from tests.simulator.machine import Machine
     from tests.simulator.run import Simulation
 
-WIRE_SECONDS: Final = 0.0005  # on its way, at most
-SILENCE_SECONDS: Final = 1.0  # until the loss of a machine shows at its clients, at most
+WIRE_SECONDS: Final = 0.0005  # the longest time in transit
+SILENCE_SECONDS: Final = 1.0  # the longest time until clients notice that a machine is lost
 SURELY_NOT: Final = ("TRYAGAIN", "CLUSTERDOWN", "LOADING", "EXECABORT")
-ERRORS: Final = (*SURELY_NOT, "UNCERTAIN", "NOGROUP", "BUSYGROUP")  # that these clients may see
+ERRORS: Final = (*SURELY_NOT, "UNCERTAIN", "NOGROUP", "BUSYGROUP")  # allowed error replies
 
 
 class Lost:
-    """Stands for an answer that never came: the connection ended."""
+    """Stands in for a reply that never came because the connection ended."""
 
 
 LOST: Final = Lost()
 
 
 def is_refused(answer: Any) -> bool:
-    """Whether an answer says that the command surely did not happen."""
+    """Return whether a reply says that the command definitely did not happen."""
     return isinstance(answer, ReplyError) and str(answer).startswith(SURELY_NOT)
 
 
 def is_doubtful(answer: Any) -> bool:
-    """Whether a client cannot know if its command happened."""
+    """Return whether a reply leaves it unknown if the command happened."""
     return answer is LOST or (isinstance(answer, ReplyError) and str(answer)[:9] == "UNCERTAIN")
 
 
 class Socket:
-    """The node's end of a line, in the shape of an asyncio transport."""
+    """The node's end of a line, with the interface of an asyncio transport."""
 
     def __init__(self, line: Line, connection: Any) -> None:
         self.line = line
         self.connection = connection
-        self.arrived: deque[bytes] = deque()  # b"": the client sends no more
+        self.arrived: deque[bytes] = deque()  # b"" marks the end of the client's stream
         self.is_reading = True
         self.is_closed = False
 
-    # Of the client
+    # Called by the client
 
     def arrive(self, data: bytes) -> None:
         self.arrived.append(data)
@@ -71,7 +72,7 @@ class Socket:
                 if not self.connection.eof_received():
                     self.close()
 
-    # Of the connection
+    # Called by the connection
 
     def write(self, data: Any) -> None:
         if not self.is_closed:
@@ -99,7 +100,7 @@ class Socket:
         return 0
 
     def set_write_buffer_limits(self, high: int) -> None:
-        """Clients read all at once."""
+        """Do nothing, because clients read everything at once."""
 
 
 class Line:
@@ -109,19 +110,19 @@ class Line:
         self.lines = lines
         assert machine.serving is not None
         self.machine = machine
-        self.process = machine.serving  # another one when the node has started again
+        self.process = machine.serving  # a restart gives the machine a new one
         self.number = lines.count
         self.parser = ReplyParser(text=True)
         self.waiting: deque[asyncio.Future[Any]] = deque()
         self.heard: Callable[[Any], None] | None = None
         self.socket: Socket | None = None
-        self.ended: asyncio.Future[None] = lines.loop.create_future()  # nothing comes any more
-        self.has_left = False  # nobody is there to read it
+        self.ended: asyncio.Future[None] = lines.loop.create_future()  # nothing more arrives
+        self.has_left = False  # the client has closed its end
         self._there = self._back = 0.0  # when the newest bytes arrive
 
     @property
     def is_parked(self) -> bool:
-        """Whether its command has found nothing, and waits at the node."""
+        """Whether the client's command is blocked at the node."""
         parked = None if self.socket is None else self.socket.connection.parked
         return parked is not None and parked.wait is not None
 
@@ -138,12 +139,12 @@ class Line:
         return answer
 
     def dial(self) -> None:
-        """Ask the node to let the client in."""
+        """Open the connection."""
         self._there = self.lines.arrival()
         self.process.at(self._there, self._accept)
 
     def leave(self) -> None:
-        """Close it, whatever is under way."""
+        """Close the connection, even with commands in flight."""
         if not (self.has_left or self.ended.done()):
             self.has_left = True
             self._to_node(b"")
@@ -169,7 +170,7 @@ class Line:
     # From the node
 
     def to_client(self, data: bytes) -> None:
-        """Bytes leave the node, b"" at the end."""
+        """Send bytes from the node. Empty bytes mark the end of the stream."""
         self._back = max(self._back, self.lines.arrival())
         self.lines.world.harness.at(self._back, self._came, data)
 
@@ -189,7 +190,7 @@ class Line:
                 self.waiting.popleft().set_result(value)
 
     def end(self) -> None:
-        """Nothing comes any more."""
+        """End the connection, and answer all waiting commands with LOST."""
         if not self.ended.done():
             self.ended.set_result(None)
         self.lines.open.pop(self, None)
@@ -197,14 +198,14 @@ class Line:
             self.waiting.popleft().set_result(LOST)
 
     def node_died(self, silently: bool) -> None:
-        """What is under way still comes, then the end."""
+        """Deliver what is in flight, then end the connection."""
         delay = self.lines.random.random() * SILENCE_SECONDS if silently else 0.0
         self._back = max(self._back, self.lines.arrival()) + delay
         self.lines.world.harness.at(self._back, self._came, b"")
 
 
 class Lines:
-    """All of a simulation, with dice of their own: whoever has none plays the same run."""
+    """All lines of a simulation. They have their own generator, so other draws are unaffected."""
 
     def __init__(self, simulation: Simulation) -> None:
         self.simulation = simulation
@@ -216,11 +217,11 @@ class Lines:
         self.answered = 0
 
     def arrival(self) -> float:
-        """When bytes arrive that leave now."""
+        """Return the arrival time of bytes that are sent now."""
         return self.world.current.now() + self.random.random() * WIRE_SECONDS
 
     def spawn(self, client: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
-        """Let a client begin. What it raises ends the simulation."""
+        """Start a client. If it raises, the simulation ends."""
         task = self.loop.create_task(client)
         task.add_done_callback(self._ended)
         return task
@@ -231,7 +232,7 @@ class Lines:
             self.world.broken(error)
 
     def dial(self, machine: Machine) -> Line:
-        """A connection to a node that is up; it may be refused."""
+        """Connect to a running node, which may refuse."""
         self.count += 1
         line = Line(self, machine)
         self.open[line] = None
@@ -239,7 +240,7 @@ class Lines:
         return line
 
     async def find(self) -> Line:
-        """A connection to any node that is up, as soon as there is one."""
+        """Connect to any running node, and wait for one if necessary."""
         while True:
             ups = [machine for machine in self.simulation.machines.values() if machine.is_up]
             if ups:
@@ -247,6 +248,6 @@ class Lines:
             await asyncio.sleep(0.05)
 
     def node_died(self, machine: Machine, silently: bool) -> None:
-        """The connections to a node end."""
+        """End the connections to a node."""
         for line in [line for line in self.open if line.process is machine.serving]:
             line.node_died(silently)

@@ -1,8 +1,8 @@
-"""Clients that subscribe on several nodes, and what they hear of what others publish.
+"""Clients that subscribe on several nodes, and the published messages that they receive.
 
-The log has an order of all messages. Who stays connected hears every one of it from the first to
-the last, in that order. What was acknowledged behind a confirmation belongs to that, and nothing
-that was acknowledged before the client asked.
+The log orders all messages. A subscriber that stays connected receives a run of them in that order,
+without gaps. The run includes every acknowledged message that was published after the subscription
+was confirmed, and none that was acknowledged before the client subscribed.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ PUBLISHERS: Final = 2
 
 
 class Subscription:
-    """What one connection heard, from its confirmation on."""
+    """The messages that one connection received, starting at its confirmation."""
 
     def __init__(self, line: Line, asked: float) -> None:
         self.line = line
         self.asked = asked
         self.confirmed = 0.0
         self.texts: list[str] = []
-        self.held = 0  # of them came with the confirmation; see `serving.clients.subscribing`
-        self.has_ended = False  # by the node, so there may have been more
+        self.held = 0  # how many came with the confirmation; see `serving.clients.subscribing`
+        self.has_ended = False  # the node ended it, so later messages may be missing
         line.heard = self.hear
 
     def hear(self, message: Any) -> None:
-        """Of Line."""
+        """Record a message that the line received."""
         if not self.confirmed:
             self.held += 1
         self.texts.append(message[2])
@@ -46,7 +46,7 @@ class Published:
 
 
 class Listeners(Kind):
-    """Those who publish, and those who listen."""
+    """The publishers and subscribers."""
 
     name = "messages"
 
@@ -86,11 +86,11 @@ class Listeners(Kind):
     async def settle(self) -> None:
         for subscription in self.subscriptions:
             line = subscription.line
-            has_died = line.process is not line.machine.serving  # and nobody was told yet
+            has_died = line.process is not line.machine.serving  # the client does not know yet
             subscription.has_ended |= has_died or line.ended.done()
             subscription.line.leave()
 
-    # Afterwards
+    # Final checks
 
     def judge(self) -> None:
         order = [

@@ -1,9 +1,8 @@
-"""One virtual clock for everything: the loops of all simulated processes on one heap of events.
+"""One virtual clock and one event heap for the loops of all simulated processes.
 
-Every process sees an asyncio loop (`ProcessLoop`) with a clock of its own. Callbacks run one at a
-time, in an order that the seed alone decides. A process may stand still (SIGSTOP, a handler that
-takes time): what is due for it waits and comes in order when it goes on. A dead process gets
-nothing any more.
+Each process sees an asyncio loop (`ProcessLoop`) with its own clock. Callbacks run one at a time,
+in an order that depends only on the seed. While a process is paused (by SIGSTOP or a slow handler),
+its callbacks wait, and they run in order when it resumes. A dead process runs nothing.
 """
 
 from __future__ import annotations
@@ -16,18 +15,18 @@ from collections.abc import Callable, Coroutine
 from random import Random
 from typing import Any
 
-START_SECONDS = 1000.0  # of every monotonic clock
+START_SECONDS = 1000.0  # where every monotonic clock starts
 LOOK_SECONDS = 0.02
 HASH_MASK = (1 << 60) - 1
-EPOCH_MS = 1_700_000_000_000  # of every wall clock
+EPOCH_MS = 1_700_000_000_000  # where every wall clock starts
 
 
 class PowerLoss(BaseException):
-    """Thrown where a machine or a process ends in the middle of an operation."""
+    """Raised when a machine or a process dies in the middle of an operation."""
 
 
 class Handle:
-    """A callback that is due at a time; stands for asyncio's handles."""
+    """A scheduled callback. Stands in for asyncio's handles."""
 
     __slots__ = ("arguments", "function", "process", "time")
 
@@ -51,22 +50,22 @@ class Handle:
 
 
 class Clock:
-    """The clocks of one machine: a monotonic one that may run fast or slow, and the wall's."""
+    """One machine's clocks: a monotonic clock that may run fast or slow, and a wall clock."""
 
     def __init__(self, rate: float = 1.0, offset_ms: int = 0) -> None:
         self.rate = rate
         self.offset_ms = offset_ms
-        self.suspended = 0.0  # how long the machine slept: its monotonic clock stood still
+        self.suspended = 0.0  # time spent asleep, which the monotonic clock does not count
 
     def monotonic(self, now: float) -> float:
         return START_SECONDS + (now - self.suspended) * self.rate
 
     def boottime(self, now: float) -> float:
-        """As monotonic, but counting sleep."""
+        """Like `monotonic`, but including sleep."""
         return START_SECONDS + now * self.rate
 
     def world_time(self, monotonic: float) -> float:
-        """When the monotonic clock shows that."""
+        """Convert a reading of the monotonic clock to world time."""
         return (monotonic - START_SECONDS) / self.rate + self.suspended
 
     def wall_ns(self, now: float) -> int:
@@ -84,7 +83,7 @@ class Process:
         self.machine: Any = None
         self.is_dead = False
         self.is_stopped = False  # by SIGSTOP
-        self.busy_until = 0.0  # a callback takes this long
+        self.busy_until = 0.0  # when the current slow callback ends
         self.deferred: list[Handle] = []
         self.tasks: dict[asyncio.Task[Any], None] = {}
         self.pools: dict[int, float] = {}  # executor -> when its last job ends
@@ -98,7 +97,7 @@ class Process:
         return now if busy <= now else busy
 
     def local(self, time: float) -> float:
-        """What this process' monotonic clock shows at a world time."""
+        """Convert world time to this process's monotonic time."""
         return self.clock.monotonic(time)
 
     def monotonic(self) -> float:
@@ -114,11 +113,11 @@ class Process:
         return handle
 
     def after(self, seconds: float, function: Callable[..., Any], *arguments: Any) -> Handle:
-        """Run in so many seconds of world time."""
+        """Run after `seconds` of world time."""
         return self.at(self.world.now + seconds, function, *arguments)
 
     def soon(self, function: Callable[..., Any], *arguments: Any) -> Handle:
-        """Run behind what is due now."""
+        """Run after the callbacks that are already due."""
         handle = Handle(self, function, arguments)
         handle.time = self.world.now
         self.world.ready.append(handle)
@@ -129,12 +128,12 @@ class Process:
         self.is_stopped = True
 
     def go_on(self) -> None:
-        """SIGCONT: what came meanwhile is there at once."""
+        """SIGCONT. Everything that came due in the meantime runs at once."""
         self.is_stopped = False
         self.release()
 
     def take_time(self, seconds: float) -> None:
-        """The callback that runs now takes so long; this process does nothing else meanwhile."""
+        """Make the current callback take `seconds`, during which this process runs nothing else."""
         self.busy_until = self.now() + seconds
         self.world.harness.at(self.busy_until, self.release)
 
@@ -144,7 +143,7 @@ class Process:
             self.world.ready.extend(deferred)
 
     def die(self) -> None:
-        """The end, as by SIGKILL: nothing of it runs any more."""
+        """SIGKILL. Nothing of this process runs again."""
         if self.is_dead:
             return
         self.is_dead = True
@@ -157,12 +156,12 @@ class Process:
                 if coroutine is not None and not getattr(coroutine, "cr_running", False):
                     try:
                         coroutine.close()
-                    except BaseException:  # its last words go nowhere
+                    except BaseException:  # ignore whatever a killed task raises
                         continue
 
 
 class World:
-    """The clock and what is to happen."""
+    """The clock and the scheduled events."""
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
@@ -179,7 +178,7 @@ class World:
         self.current = self.harness
 
     def postpone(self, processes: list[Process], seconds: float) -> None:
-        """What these processes wait for comes later: they sleep and their clocks stand still."""
+        """Delay the events of these processes, which sleep with their clocks stopped."""
         self.heap = [
             (time + seconds if handle.process in processes else time, count, handle)
             for time, count, handle in self.heap
@@ -194,12 +193,12 @@ class World:
         return self.processes
 
     def broken(self, error: BaseException) -> None:
-        """An error that no process of the product would survive or hide: the run ends with it."""
+        """End the run with an error that no process of the product would survive or hide."""
         if self.error is None:
             self.error = error
 
     def aloud(self, callback: Callable[[Any], Any]) -> Callable[[Any], None]:
-        """A callback of a future, which only logs what it raises: here that ends the run."""
+        """Wrap a future's callback so that an exception ends the run instead of being logged."""
 
         def called(done: Any) -> None:
             try:
@@ -210,12 +209,12 @@ class World:
         return called
 
     def _look(self, until: float) -> None:
-        """Now and then, so that the end of waiting is noticed."""
+        """Wake up periodically, so that `run` notices when its condition holds."""
         if self.now < until:
             self.harness.after(LOOK_SECONDS, self._look, until)
 
     def run(self, until: float, done: Callable[[], bool] | None = None) -> bool:
-        """Let everything happen up to a time, or until `done`; raises what broke."""
+        """Run events up to time `until`, or until `done()`. Raises the error that broke the run."""
         ready = self.ready
         running: Process | None = None
         if done is not None:
@@ -265,7 +264,7 @@ class World:
 
 
 class ProcessLoop(asyncio.AbstractEventLoop):
-    """What the product's code takes for its asyncio loop."""
+    """The asyncio loop that the product's code sees."""
 
     def __init__(self, process: Process) -> None:
         self.process = process
@@ -313,7 +312,7 @@ class ProcessLoop(asyncio.AbstractEventLoop):
     def run_in_executor(
         self, executor: Any, func: Callable[..., Any], *args: Any
     ) -> asyncio.Future[Any]:
-        """A job of a helper thread: it happens at one moment, a little later, in order."""
+        """Run a thread's job atomically after a short delay, in order for each executor."""
         process = self.process
         future = self.create_future()
         key = 0 if executor is None else id(executor)

@@ -1,8 +1,8 @@
-"""One machine: a disk, a clock and the two processes of a node, made of the product's code.
+"""One machine: a disk, a clock and a node's two processes, which run the product's code.
 
-The serving process is a `Service` with its handlers and store; the consensus process is the
-product's `Process` and `Node`. Between them lie a real ring and the real pipe frames. What
-belongs to the operating system (processes, pipes, bells) is played here.
+The serving process is a `Service` with its handlers and store. The consensus process is the
+product's `Process` and `Node`. They talk through a real ring and real pipe frames. This module
+simulates the operating system's part: processes, pipes and bells.
 """
 
 from __future__ import annotations
@@ -38,20 +38,20 @@ class ProcessExit(BaseException):
 
 
 class Lock:
-    """The data lock of one thread."""
+    """A data lock that does nothing, because there is only one thread."""
 
     def __enter__(self) -> None: ...
     def __exit__(self, *_: object) -> None: ...
 
 
 class SimHost:
-    """What RaftNode is to an engine."""
+    """Stands in for RaftNode as the host of an engine."""
 
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
         self.nid = machine.nid
         self.store = Store()
-        self.store.data.pack(1)  # nearly all collections lie packed
+        self.store.data.pack(1)  # pack nearly all collections
         self.data_lock = Lock()
         self.worker_map = {0: worker_of(machine.program)}
         self.service: Any = None
@@ -74,7 +74,7 @@ class SimHost:
 
 
 class SimPipe:
-    """The serving side's end of the pipe, in the shape of a socket."""
+    """The serving side's end of the pipe, with the interface of a socket."""
 
     def __init__(self, child: SimChild) -> None:
         self.child = child
@@ -127,7 +127,7 @@ class SimPipeTransport:
         self.early: list[bytes] = []
 
     def connect(self, factory: Callable[[], Any]) -> tuple[Any, Any]:
-        """Of loop.create_connection on the inherited socket."""
+        """Stand in for loop.create_connection on the inherited socket."""
         self.protocol = factory()
         self.protocol.connection_made(self)
         early, self.early = self.early, []
@@ -156,7 +156,7 @@ class SimPipeTransport:
 
 
 class SimChild:
-    """Stands for `link.spawn.Child`: the consensus process as the serving process holds it."""
+    """Stands in for `link.spawn.Child`, the serving process's handle on the consensus process."""
 
     def __init__(self, machine: Machine) -> None:
         assert machine.serving is not None
@@ -192,7 +192,7 @@ class SimChild:
         self.process.loop.create_task(self.main.run())
 
     def ring_bell(self, bell: int) -> None:
-        """One side wakes the other; rung twice it is heard once."""
+        """Wake the other side. Two rings in a row wake it only once."""
         if bell not in self.rung:
             hearer = self.serving if bell == self.to_serving else self.process
             self.rung[bell] = hearer
@@ -215,7 +215,7 @@ class SimChild:
             self.machine.world.broken(error)
 
     def end(self, how: str, silently: bool = False) -> None:
-        """The process is gone; the serving process hears the end of its pipe."""
+        """End the process. The serving process sees its pipe close."""
         if self.process.is_dead:
             return
         self.ended_how = how
@@ -224,7 +224,7 @@ class SimChild:
         if not self.serving.is_dead:
             self.serving.after(PIPE_SECONDS, self.pipe.end)
 
-    # As link.spawn.Child
+    # The interface of link.spawn.Child
 
     def poll(self) -> int | None:
         return 1 if self.process.is_dead else None
@@ -245,7 +245,7 @@ class SimChild:
 
 
 class SimMain(main.Process):
-    """The consensus process' own main object, without what only a real process has."""
+    """The consensus process's main object, without the parts that need a real process."""
 
     def __init__(self, ends: Ends, machine: Machine) -> None:
         super().__init__(ends, 0)
@@ -274,7 +274,7 @@ class SimMain(main.Process):
 
     @property
     def raft(self) -> Any:
-        """The core, None while there is none."""
+        """The core, or None if there is none."""
         driver = None if self._node is None else self._node._driver
         return None if driver is None else driver.raft
 
@@ -298,19 +298,19 @@ class Machine:
         self.service: Any = None
         self.host: SimHost | None = None
         self.child: SimChild | None = None
-        self.port_of_clients: Any = None  # since its serving process lets clients in
+        self.port_of_clients: Any = None  # set once the serving process accepts clients
         self.ring_bytes = simulation.shape.ring_bytes
         self.disk_delay = simulation.shape.disk_delay
-        self.fatal = ""  # why it stopped by itself
+        self.fatal = ""  # why the node stopped itself
         self.wants_out = False  # it was asked to leave
         self.is_rotten = False
         self.past: dict[str, bytes] = {}  # its files before the last start
-        self.is_of_the_past = False  # these were put back
+        self.is_of_the_past = False  # its files were rolled back to `past`
         self.is_gone = False  # removed for good
-        self.is_held = False  # nobody starts it again for now
-        self.overwrites = False  # started with -o: it replaces whoever had its name
+        self.is_held = False  # do not restart it for now
+        self.overwrites = False  # started with -o, to replace the member with its name
         self.observes = False  # started with --observer: it never votes
-        self.was_promoted = False  # by hand, in spite of that
+        self.was_promoted = False  # an observer that the operator promoted anyway
         self.starts = self.boots = 0
         self.program = 0  # its version: see `programs`
         self.child_kills = 0  # since it started
@@ -331,7 +331,7 @@ class Machine:
             return None
         return child.main.raft
 
-    # Life
+    # Lifecycle
 
     def start(self) -> None:
         """Start the node, as its supervisor does."""
@@ -378,7 +378,7 @@ class Machine:
         loop = self.serving.loop
 
         def spawn(loop: Any, events: Any) -> Any:
-            me: Any = self  # stands for the descriptors a real child inherits
+            me: Any = self  # stands in for the descriptors that a real child inherits
             return child_module.ConsensusChild(settings, me, 0, loop, events)
 
         service = service_module.Service(host, settings, Callbacks(host), loop, spawn)
@@ -396,7 +396,7 @@ class Machine:
         self._end_processes(silently=False)
 
     def failed(self, text: str) -> None:
-        """The node says that it cannot go on."""
+        """Called when the node reports a fatal error."""
         if self.fatal:
             return
         self.fatal = text
@@ -417,13 +417,13 @@ class Machine:
             self.simulation.later_start(self)
 
     def kill(self) -> None:
-        """kill -9 of the node; what it wrote stays with the system."""
+        """kill -9 the node. Its writes stay in the page cache."""
         self.say("is killed")
         self._end_processes(silently=False)
         self.disk.drop_descriptors()
 
     def kill_child(self) -> bool:
-        """kill -9 of the consensus process alone, if it lives."""
+        """kill -9 only the consensus process. Return whether it was alive."""
         if self.child is None or self.child.process.is_dead:
             return False
         self.say("loses its consensus process")
@@ -432,7 +432,7 @@ class Machine:
         return True
 
     def lose_power(self) -> None:
-        """The machine stops; unsynced writes may be gone."""
+        """Cut the power. Unsynced writes may be lost."""
         self.say("loses power")
         self._end_processes(silently=True)
         self._power_came_back()
@@ -442,7 +442,7 @@ class Machine:
         self.boots += 1
 
     def trapped(self, what: str, trap: Trap) -> None:
-        """The disk met the operation at which this machine or process ends."""
+        """Called when the disk reaches the operation at which this machine or process crashes."""
         self.say("%s %s", "loses power" if trap.power else "is killed", what)
         self.simulation.count("crash point")
         self.simulation.count(
@@ -459,7 +459,7 @@ class Machine:
             self.disk.drop_descriptors()
 
     def discard(self) -> None:
-        """The simulation is over: let go of everything."""
+        """Release everything at the end of the simulation."""
         if self.child is not None:
             self.child.process.die()
         if self.serving is not None:
@@ -475,14 +475,14 @@ class Machine:
         return stopped
 
     def suspend(self, seconds: float) -> list[Process]:
-        """The machine sleeps: its processes, and its clock."""
+        """Put the machine to sleep, which stops its processes and its clock."""
         processes = self.pause("both")
         self.clock.suspended += seconds
         self.world.postpone(processes, seconds)
         return processes
 
     def move(self, number: int) -> None:
-        """The machine gets another address before it starts again."""
+        """Give the machine a new address for its next start."""
         self.host_ip = f"10.0.1.{number}"
         self.addr = f"{self.host_ip}:{self.port}"
 

@@ -1,8 +1,9 @@
-"""Bytes of long messages that move, which both ends must take for a sign of life.
+"""Checks that both ends treat the progress of a long message as a sign of life.
 
-A message that takes longer than an election must not cost one: who gets part of its leader's does
-not call for an election, and a leader whose long messages leave does not step down. The network
-tells what moves; the rules are held where a core gives its leader up, or steps down.
+A message that takes longer than an election timeout must not cause an election. A follower that is
+receiving its leader's message must not campaign, and a leader whose long messages are leaving must
+not step down. The network reports the progress, and the rules are checked when a core gives up on
+its leader or steps down.
 """
 
 from __future__ import annotations
@@ -18,29 +19,29 @@ if TYPE_CHECKING:
 
 
 class Moving:
-    """What moved, by the ticks of the cores at both ends; keys are (incarnation, nid of the other).
+    """Progress on each link, in the cores' ticks. Keys are (incarnation, the peer's nid).
 
-    `long_bytes`: so much must be unsent before that counts at the sender.
+    Progress counts at the sender only while at least `long_bytes` are unsent.
     """
 
     def __init__(self, long_bytes: int) -> None:
         self.long_bytes = long_bytes
-        self.pieces: dict[tuple[int, str], int] = {}  # that left
-        self.seen: dict[tuple[int, str], tuple[int, int]] = {}  # so many; when it was news
+        self.pieces: dict[tuple[int, str], int] = {}  # how many pieces have left
+        self.seen: dict[tuple[int, str], tuple[int, int]] = {}  # (pieces, tick when first seen)
         self.leaving: dict[tuple[int, str], Stream] = {}  # the core will notice at its next tick
-        self.left: dict[tuple[int, str], int] = {}  # when one did that the core must notice
-        self.arrived: dict[tuple[int, str], int] = {}  # when one did, from the leader
+        self.left: dict[tuple[int, str], int] = {}  # the last progress that the core must notice
+        self.arrived: dict[tuple[int, str], int] = {}  # the last piece from the leader
 
     def began(self, raft: Raft) -> None:
-        """A node starts, and counts its ticks anew."""
+        """Forget a starting node's progress, because its ticks restart."""
         for known in (self.seen, self.leaving, self.left, self.arrived):
             for key in [key for key in known if key[0] == raft.incarnation]:
                 del known[key]
 
-    # Of the network
+    # Called by the network
 
     def leaves(self, sender: Stream, receiver: Stream) -> None:
-        """A piece is about to leave."""
+        """Record that a piece is about to leave."""
         raft = sender.process.machine.raft
         if raft is None:
             return
@@ -50,11 +51,11 @@ class Moving:
             sender.long_since = -1
         elif sender.long_since < 0:
             sender.long_since = raft.ticks
-        elif raft.ticks > sender.long_since:  # it has looked at the queue since that is long
+        elif raft.ticks > sender.long_since:  # the core has seen the queue since it became long
             self.leaving[key] = sender
 
     def arrives(self, sender: Stream, receiver: Stream) -> None:
-        """Part of a message has come."""
+        """Record that part of a message has arrived."""
         raft, other = receiver.process.machine.raft, sender.process.machine
         if raft is None or other.raft is None:
             return
@@ -67,10 +68,10 @@ class Moving:
             self.pieces[key] = self.pieces.get(key, 0) + 1
             self.left[key] = raft.ticks
 
-    # Of the rules
+    # Called by the checks
 
     def last_seen(self, raft: Raft, nid: str) -> int:
-        """The tick at which this core may have noticed last that something left for `nid`."""
+        """Return the latest tick at which this core may have noticed progress towards `nid`."""
         key = (raft.incarnation, nid)
         count = self.pieces.get(key, 0)
         known, tick = self.seen.get(key, (count, -1))
@@ -80,9 +81,9 @@ class Moving:
         return tick
 
     def ticked(self, raft: Raft, role: Role, leader: str, answers: dict[int, int]) -> None:
-        """A tick has passed; the core had that role and leader, and these answers as a leader."""
+        """Check a tick, given the previous role and leader, and when each peer last answered."""
         for key in [key for key in self.leaving if key[0] == raft.incarnation]:
-            if not self.leaving.pop(key).is_closed:  # of a link that broke nobody knows what left
+            if not self.leaving.pop(key).is_closed:  # on a broken link, progress is unknown
                 self.left[key] = raft.ticks - 1
         if role is Role.LEADER and raft.role is not Role.LEADER:
             self._stepped_down(raft, answers)
@@ -94,7 +95,7 @@ class Moving:
             )  # fmt: skip
 
     def _stepped_down(self, raft: Raft, answers: dict[int, int]) -> None:
-        """Ticks of the last half of an election timeout leave no doubt."""
+        """Check that no majority showed signs of life in the last half of an election timeout."""
         since = raft.ticks - raft.config.election_ticks_max // 2
         voters = raft.membership.voters
         there = [

@@ -86,7 +86,7 @@ class Nemesis:
         if action():
             self.simulation.count(f"{name} armed" if name in ARMED else name)
 
-    # Who
+    # Choosing a node
 
     def _up(self) -> Machine | None:
         ups = [machine for machine in self.operator.machines() if machine.is_up]
@@ -221,7 +221,7 @@ class Nemesis:
         way.jitter = self.random.choice([0.0002, 0.01, 0.1])
         return bool(way.loss or way.repeat or way.overtake) or way.delay + way.jitter > 0.001
 
-    # Nodes that end
+    # Crashes
 
     def _kill(self) -> bool:
         machine = self._up()
@@ -381,7 +381,7 @@ class Nemesis:
         machine.disk.sync_failures = 1
         return True
 
-    # What forgets
+    # Data loss
 
     def _bit_rot(self) -> bool:
         machine = self.random.choice(self.operator.machines())
@@ -472,7 +472,7 @@ class Nemesis:
         machine.was_promoted |= op == "promote"
         return self._ask("change", op, machine.nid, "")
 
-    # Afterwards
+    # Healing
 
     def heal(self) -> None:
         """Stop injecting faults, and repair everything that can be repaired."""

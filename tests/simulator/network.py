@@ -1,10 +1,11 @@
-"""The peer network: connections between machines as seen by asyncio protocols, with faults.
+"""The peer network: connections between machines, as asyncio protocols see them, with faults.
 
-Each write of one side is one delivery at the other. Raft messages on a link may be lost, repeated
-or overtake each other; everything else keeps its order and comes, or the connection breaks: that
-is what TCP gives. Where a direction is cut, frames wait for its end or are lost with the
-connection; both ends notice on their own, or not at all before it is mended. On a slow way bytes
-take their time: what has not left yet is unsent at its sender, and comes piece by piece.
+Each write at one end is one delivery at the other. Raft messages may be lost, duplicated or
+reordered. Everything else behaves as in TCP: it arrives in order, or the connection breaks.
+
+When a direction is cut, frames either wait until it is mended or are lost with the connection. Each
+end notices the cut on its own, and may not notice it at all. On a slow path, bytes leave piece by
+piece, and the rest counts as unsent at the sender.
 """
 
 from __future__ import annotations
@@ -18,9 +19,9 @@ from typing import Any
 from tests.simulator.loop import Process, World
 
 MESSAGE = 4  # frame type of core messages
-TYPE_AT = 4  # its place in a frame
-KEEP_CUT = 0.3  # share of messages that wait while their way is cut
-PIECE_BYTES = 256  # that leave at once on a slow way
+TYPE_AT = 4  # the offset of the type in a frame
+KEEP_CUT = 0.3  # the share of messages that wait while their path is cut
+PIECE_BYTES = 256  # the bytes that leave at a time on a slow path
 
 
 @dataclass
@@ -33,7 +34,7 @@ class Way:
     overtake: float = 0.0
     delay: float = 0.001
     jitter: float = 0.001
-    speed: float = 0.0  # bytes a second; 0: as many as come
+    speed: float = 0.0  # bytes per second; 0: unlimited
 
 
 class Stream:
@@ -50,12 +51,12 @@ class Stream:
         self.is_over = self.is_breaking = False
         self.last = 0.0  # when the newest delivery arrives at the other end
         self.held: list[tuple[bytes, bool]] = []
-        self.queue: deque[tuple[bytes, bool]] = deque()  # (piece, more of its write behind it)
-        self.queued = 0  # bytes of them
+        self.queue: deque[tuple[bytes, bool]] = deque()  # (piece, whether its write continues)
+        self.queued = 0  # bytes in `queue`
         self.is_moving = False
-        self.long_since = -1  # tick of its core at which a long queue was met; -1: it is short
+        self.long_since = -1  # the core's tick when the queue became long; -1 while it is short
 
-    # What asyncio promises of a transport
+    # The asyncio transport interface
 
     def write(self, data: bytes) -> None:
         self.network.send(self, bytes(data))
@@ -67,7 +68,7 @@ class Stream:
         return self.queued + sum(len(data) for data, _ in self.held)
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """Nothing pauses here."""
+        """Do nothing, because writers are never paused here."""
 
     def is_closing(self) -> bool:
         return self.is_closed
@@ -99,7 +100,7 @@ class Stream:
             at += count
 
     def lost(self) -> None:
-        """The connection ended at the other side, or was given up."""
+        """Called when the other side has closed the connection, or it has timed out."""
         if not self.is_closed:
             self.is_closed = True
             self.over()
@@ -113,7 +114,7 @@ class Stream:
 
 
 class Listener:
-    """What create_server gives."""
+    """The server that create_server returns."""
 
     def __init__(self, network: Network, process: Process, factory: Any, address: tuple[str, int]):
         self.network = network
@@ -127,7 +128,7 @@ class Listener:
 
 
 class Network:
-    """All machines' addresses, the ways between them, and the connections."""
+    """All machines' addresses, the paths between them, and the connections."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -137,7 +138,7 @@ class Network:
         self.make_way: Callable[[], Way] = Way
         self.streams: dict[Stream, None] = {}
         self.moved: Callable[[Stream, Stream], None] = lambda sender, receiver: None
-        self.came = self.moved  # the same, when part of a write arrives
+        self.came = self.moved  # like `moved`, but called when part of a write arrives
         self.counts: dict[str, int] = {}
         self.ports = 40_000
 
@@ -164,7 +165,7 @@ class Network:
         await asyncio.sleep(there.delay + back.delay + self.random.random() * there.jitter)
         listener = self.listeners.get((host, port))
         if there.is_cut or back.is_cut:
-            await asyncio.sleep(30.0)  # the caller's patience ends before
+            await asyncio.sleep(30.0)  # the caller times out first
             raise OSError("no answer")
         if listener is None or listener.process.is_dead:
             if self.random.random() < 0.2:
@@ -190,7 +191,7 @@ class Network:
     # Sending
 
     def send(self, stream: Stream, data: bytes) -> None:
-        """One write of one side, on its way to the other."""
+        """Send one write to the other end."""
         other = stream.other
         if stream.is_closed or other is None or stream.process.is_dead:
             return
@@ -202,7 +203,7 @@ class Network:
         rng = self.random
         is_waiting = bool(stream.queue or stream.is_moving or (way.speed and stream.held))
         if is_waiting or (way.speed and len(data) > PIECE_BYTES):
-            # The sender counts what is unsent, so nothing of that is lost, or there twice.
+            # The sender counts its unsent bytes, so they are never lost or duplicated.
             if way.is_cut or stream.held:
                 stream.held.append((data, message))
             else:
@@ -228,7 +229,7 @@ class Network:
             return
         now = stream.process.now()
         arrival = now + way.delay + self.random.random() * way.jitter
-        # Behind or between the pieces of a long message nothing comes out of its turn.
+        # Nothing is reordered between or after the pieces of a long message.
         if message and way.overtake and not way.speed and self.random.random() < way.overtake:
             self.count("message overtaken")
             arrival += self.random.random() * 10 * (way.delay + way.jitter)
@@ -239,10 +240,10 @@ class Network:
             stream.last = arrival
         other.process.at(arrival, other.deliver, data)
 
-    # Slow ways
+    # Slow paths
 
     def _queue(self, stream: Stream, data: bytes) -> None:
-        """Put a write behind what is unsent."""
+        """Append a write to the unsent bytes."""
         end = len(data)
         for at in range(0, end, PIECE_BYTES):
             stream.queue.append((data[at : at + PIECE_BYTES], at + PIECE_BYTES < end))
@@ -251,7 +252,7 @@ class Network:
             self._move(stream)
 
     def _move(self, stream: Stream) -> None:
-        """A piece leaves; the next one when this one has taken its time."""
+        """Send one piece, and schedule the next for when this one is through."""
         stream.is_moving = False
         other = stream.other
         if stream.is_closed or other is None or not stream.queue:
@@ -261,7 +262,7 @@ class Network:
             return  # until it is mended
         self.moved(stream, other)
         piece = self._next_piece(stream, other, way)
-        if not way.speed:  # it was slow, and is not any more
+        if not way.speed:  # the path is no longer slow
             self._flush(stream, other, way)
             return
         self.count("piece of a long message")
@@ -282,7 +283,7 @@ class Network:
     # Closing and breaking
 
     def close(self, stream: Stream) -> None:
-        """One side closes: it hears so at once, the other behind what is under way."""
+        """Close one end, which sees it at once. The other end first receives what is in flight."""
         if stream.is_closed:
             return
         other = stream.other
@@ -305,7 +306,7 @@ class Network:
         other.process.at(arrival, other.lost)
 
     def reset(self, stream: Stream) -> None:
-        """Something came for an end that is gone: the sender is told."""
+        """Tell the sender that its data reached an end that is gone."""
         other = stream.other
         if other is not None and not other.is_closed:
             way = self.way(stream.host, other.host)
@@ -313,11 +314,11 @@ class Network:
                 other.process.after(way.delay, other.lost)
 
     def break_stream(self, stream: Stream, seconds: float) -> None:
-        """One side's kernel gives the connection up after a while."""
+        """Make one side's kernel give up on the connection after `seconds`."""
         stream.process.after(seconds, stream.lost)
 
     def process_died(self, process: Process, silently: bool) -> None:
-        """Its connections end: with a word where the machine lives on, else by their silence."""
+        """End a process's connections. Peers are told if its machine is up, or else time out."""
         for stream in [stream for stream in self.streams if stream.process is process]:
             del self.streams[stream]
             stream.is_closed = stream.is_over = True
@@ -332,7 +333,8 @@ class Network:
             del self.listeners[address]
 
     def cut(self, one: str, other: str) -> None:
-        """Cut one direction. Some connections over it are given up, some wait for its end."""
+        """Cut one direction. Some of its connections time out, and others wait until it is
+        mended."""
         self.way(one, other).is_cut = True
         for stream in self.streams:
             there = stream.other
@@ -342,7 +344,7 @@ class Network:
                 self.break_stream(stream, self.random.uniform(0.02, 3.0))
 
     def mend(self, one: str, other: str) -> None:
-        """End a cut: what waited comes now."""
+        """End a cut, and deliver what was waiting."""
         way = self.way(one, other)
         way.is_cut = False
         for stream in list(self.streams):

@@ -1,7 +1,7 @@
-"""The operator: empties folders, asks for membership changes, and knows when all is well.
+"""The operator, who empties folders, changes the membership and knows when the cluster is healthy.
 
-A voter may lose what it promised (an emptied folder, a flipped bit) only while so many others still
-have theirs that a majority always remembers: more than that no protocol survives.
+A voter may lose its promises (through an emptied folder or a flipped bit) only while a majority
+still remembers theirs. No protocol survives more than that.
 """
 
 from __future__ import annotations
@@ -17,28 +17,28 @@ if TYPE_CHECKING:
     from tests.simulator.machine import Machine
     from tests.simulator.run import Simulation
 
-CHANGE_SECONDS = 5.0  # after which a change that was asked for happens no more
+CHANGE_SECONDS = 5.0  # a requested change happens within this time or not at all
 
 
 class Operator:
-    """Who forgot, who is to leave, and what is still missing."""
+    """Tracks which node lost its state, which are leaving, and what has yet to recover."""
 
     def __init__(self, simulation: Simulation) -> None:
         self.simulation = simulation
-        self.shrinks: list[float] = []  # until when a voter may yet go that was asked to
-        self.forgetful: Machine | None = None  # whose promises are lost
+        self.shrinks: list[float] = []  # when each request to drop a voter expires
+        self.forgetful: Machine | None = None  # the node that has lost its promises
 
     def machines(self) -> list[Machine]:
-        """All that were not removed for good."""
+        """Return the machines that were not removed for good."""
         return [m for m in self.simulation.machines.values() if not m.is_gone]
 
     def is_member(self, machine: Machine) -> bool:
-        """Does the leader know it for certain?"""
+        """Return whether the machine is in the leader's committed membership."""
         leader = self.simulation.leader()
         return leader is not None and bool(leader.raft.committed_membership.get(machine.nid))
 
     def may_forget(self, machine: Machine) -> bool:
-        """Would a majority still remember everything if this one did not?"""
+        """Return whether a majority would still remember everything if this machine forgot."""
         leader = self.simulation.leader()
         if leader is None or leader.raft is None or self.forgetful not in (None, machine):
             return False
@@ -51,7 +51,7 @@ class Operator:
         return not member.is_voter or self._voters_left() >= 3
 
     def _voters_left(self) -> int:
-        """How many voters there are at least, when all that was asked has come to pass."""
+        """Return a lower bound on the number of voters once all requested changes have happened."""
         leader = self.simulation.leader()
         if leader is None:
             return 0
@@ -60,35 +60,36 @@ class Operator:
         return len(leader.raft.membership.voters) - len(self.shrinks) - outs
 
     def may_shrink(self) -> bool:
-        """Would the voters that remember be a majority with one voter less, too?"""
+        """Return whether the voters that remember would still be a majority with one voter
+        fewer."""
         if self.forgetful is not None and self._voters_left() < 4:
             return False
         self.shrinks.append(self.simulation.world.now + CHANGE_SECONDS)
         return True
 
     def is_remembered(self, machine: Machine) -> bool:
-        """Have all others seen that it has started since its files were those of `past`, and is
-        nothing under way that it has acknowledged?
+        """Return whether the others would detect a rollback of this node's files to `past`.
 
-        Else its forgotten votes and entries could count: nobody can know better.
+        All others must have seen it start since then, and nothing that it acknowledged may be
+        uncommitted. Otherwise its forgotten votes and entries could count, and no node could tell.
         """
         raft, leader = machine.raft, self.simulation.leader()
         if raft is None or leader is None or not any(".log" in name for name in machine.past):
             return False
         if raft.log.stable > leader.raft.log.commit:
-            return False  # the leader may be about to hear so
+            return False  # its acknowledgement may be about to reach the leader
         others = [other for other in self.machines() if other is not machine]
         return all(self._has_seen(other, machine) and not other.disk.traps for other in others)
 
     def _has_seen(self, other: Machine, machine: Machine) -> bool:
-        """Has `other` accepted a link of the process that `machine` runs now?"""
+        """Return whether `other` has accepted a link from the current process of `machine`."""
         if other.raft is None or machine.raft is None:
             return False
         seen = other.child.main._node._driver.witness._seen.get(machine.raft.incarnation)
         return seen is not None and seen.start == machine.child.main._node.life.start
 
     def put_back(self, machine: Machine, incarnation: int) -> None:
-        """Replace a node's files by those of before its last start, and start it."""
+        """Roll a node's files back to before its last start, and start it."""
         machine.say("its files are put back from an older copy")
         self.forgetful = machine
         machine.is_rotten = machine.is_of_the_past = True
@@ -97,7 +98,7 @@ class Operator:
         machine.start()
 
     def empty(self, machine: Machine) -> None:
-        """Empty a node's folder and start it anew."""
+        """Empty a node's folder and restart it."""
         machine.say("its folder is emptied")
         self.forgetful = machine
         machine.is_rotten = machine.is_of_the_past = False
@@ -111,7 +112,7 @@ class Operator:
         return [(m.nid, m.addr) for m in self.machines() if m is not machine]
 
     def settle_members(self) -> None:
-        """See who is whole again, and who is out."""
+        """Work out which nodes have recovered, and which have left."""
         leader = self.simulation.leader()
         if leader is None or leader.raft.log.commit < leader.raft.term_start:
             return
@@ -144,7 +145,7 @@ class Operator:
                 self._tell_seekers()
 
     def _start_over(self) -> None:
-        """Whoever was removed for its silence has learnt it, and comes back on an empty disk."""
+        """Restart on an empty disk any node that has learned it was removed for its silence."""
         for machine in self.machines():
             raft = machine.raft
             if machine.wants_out or raft is None:
@@ -158,7 +159,7 @@ class Operator:
                 machine.start()
 
     def _tell_seekers(self) -> None:
-        """Start anew who looks for the cluster at nodes that are out: it can find nobody else."""
+        """Restart nodes that list only removed nodes, because they could never find the cluster."""
         gone = {m.nid for m in self.simulation.machines.values() if m.is_gone}
         for machine in self.machines():
             listed = {nid for nid, _ in machine.ensemble}
@@ -169,7 +170,7 @@ class Operator:
                 machine.start()
 
     def ask(self, machine: Machine, name: str, *fields: Any) -> None:
-        """A request of the operator to one node."""
+        """Send an operator's request to one node."""
         assert machine.serving is not None
         machine.say("is asked: %s %s", name, fields)
         future = Future((name, *fields))
@@ -177,12 +178,12 @@ class Operator:
         machine.serving.soon(machine.service.shard.ask, future, Request(name, fields))
 
     def is_settled(self) -> bool:
-        """Does every node that should be in the cluster serve?"""
+        """Return whether every node that should be in the cluster is serving."""
         self.settle_members()
         return not self.why()
 
     def why(self) -> str:
-        """What is still missing."""
+        """Return why the cluster is not settled, or "" if it is."""
         leader = self.simulation.leader()
         if leader is None:
             return "nobody leads"

@@ -1,8 +1,8 @@
-"""What of the operating system the product touches, replaced while a simulation runs.
+"""Replacements for the parts of the operating system that the product uses.
 
-Only names at the border are replaced (clocks, files, threads, processes, bells) and the classes
-that checks look into are derived from the product's own. Everything else is the product as it is,
-so a test that patches a function of the product finds its patch obeyed here.
+Only names at the boundary are replaced (clocks, files, threads, processes, bells), and the classes
+that the checks inspect are subclasses of the product's own. Everything else is the unchanged
+product, so a test's patch of a product function takes effect here too.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ def current() -> Process:
 
 
 class SimTime:
-    """Stands for the module `time`: the clocks of the machine whose code runs."""
+    """Stands in for the `time` module, with the clocks of the machine that is running."""
 
     CLOCK_BOOTTIME = time.CLOCK_BOOTTIME
     CLOCK_MONOTONIC = time.CLOCK_MONOTONIC
@@ -105,7 +105,7 @@ class SimTime:
 
 
 class SimOs:
-    """Stands for the module `os` where a process ends itself, or lets others run."""
+    """Stands in for the `os` module where a process exits or yields the CPU."""
 
     def __getattr__(self, name: str) -> Any:
         return getattr(os, name)
@@ -122,11 +122,11 @@ class SimOs:
 
     @staticmethod
     def sched_yield() -> None:
-        """Nobody else runs here."""
+        """Do nothing, because nothing else runs concurrently."""
 
 
 class SimThread:
-    """A helper thread: its work happens at one moment, a little later."""
+    """A helper thread whose work happens atomically after a short delay."""
 
     def __init__(self, target: Callable[[], None], name: str = "", daemon: bool = False) -> None:
         self._target = target
@@ -145,11 +145,11 @@ class SimThread:
         return not self._is_done
 
     def join(self, timeout: float | None = None) -> None:
-        """Nothing to wait for: the process ends with this."""
+        """Return at once, because the process is about to end."""
 
 
 class SimWork:
-    """What a thread at the disk does: as slow as the disk, and told a little later."""
+    """The work of a disk thread. It takes as long as the disk does, and is reported later."""
 
     def __init__(self) -> None:
         self._process = current()
@@ -160,7 +160,7 @@ class SimWork:
         self._process.after(low + self._process.world.random.random() * (high - low), work)
 
     def _tell(self, function: Callable[..., None], *arguments: Any) -> None:
-        """What is on disk may not be told for a while, and never if the process ends."""
+        """Report finished work after a delay, or never if the process dies first."""
         process = self._process
         rng = process.world.random
         delay = rng.random() * (0.02 if rng.random() < 0.05 else 0.0001)
@@ -169,7 +169,7 @@ class SimWork:
 
 
 class SimPen(SimWork):
-    """The pen: writes at one moment, and rings its bell."""
+    """The log writer's thread. It writes atomically, then rings its bell."""
 
     def __init__(self, bell: int, blank_behind: bool) -> None:
         super().__init__()
@@ -191,7 +191,7 @@ class SimPen(SimWork):
         self._carry_out()
 
     def _work(self) -> None:
-        if self._job is None:  # stop was quicker
+        if self._job is None:  # stop() came first
             return
         self._carry_out()
         self._tell(self._ring)
@@ -221,7 +221,7 @@ class SimPen(SimWork):
         if error is not None:
             raise error
         rng = self._process.world.random
-        if rng.random() < 0.03:  # a disk is quick enough to wait for, or not, for a while
+        if rng.random() < 0.03:  # the disk has spells of being fast enough to wait for, or not
             self._took_us = rng.choice((50, 50, 5000))
         return self._took_us
 
@@ -235,7 +235,7 @@ class SimPen(SimWork):
 
 
 class SimHelper(SimWork):
-    """The helper thread: each call happens at one moment."""
+    """The helper thread. Each call happens atomically."""
 
     def __init__(self, told: Callable[[BaseException | None], None]) -> None:
         super().__init__()
@@ -266,7 +266,7 @@ class SimHelper(SimWork):
 
 
 class SimSnapshotWriter(SnapshotWriter):
-    """Writes what a fork would have seen, some time later."""
+    """Writes, after a delay, the data that a fork would have seen."""
 
     def start(self, meta: Any, items: Callable[[], Any]) -> None:
         if self.busy:
@@ -276,7 +276,7 @@ class SimSnapshotWriter(SnapshotWriter):
         seconds = int(serving_snapshot.time.time())
         path = serving_snapshot.snapshot_path(self._folder, self._nid, seconds, meta.index)
         self._pid, self._meta, self._path = 1, meta, path
-        frozen = copy.deepcopy(list(items()))  # commands go on to change hashes in place
+        frozen = copy.deepcopy(list(items()))  # later commands change hashes in place
         process.after(process.world.random.random() * 0.05, self._write, meta, frozen)
 
     def _write(self, meta: Any, items: list[Any]) -> None:
@@ -297,7 +297,7 @@ class SimSnapshotWriter(SnapshotWriter):
 
 
 class SimClientPort:
-    """Where lines of clients come in; see `lines`."""
+    """Accepts client connections; see `lines`."""
 
     def __init__(self, loop: Any, listener: Any, protocol: Callable[[], Any]) -> None:
         self.protocol = protocol
@@ -347,7 +347,7 @@ def _disk_method(name: str) -> Callable[..., Any]:
 
 
 def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
-    """(where, name, what) to put in place."""
+    """Yield each replacement as (owner, name, value)."""
     world, shape = simulation.world, simulation.shape
     clock = SimTime(world)
     for name, module in sorted(sys.modules.items()):
@@ -367,7 +367,7 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     yield diskwork, "Pen", SimPen
     yield diskwork, "passes_cache", lambda fd: fd % 2 == 0
     yield diskwork, "Helper", SimHelper
-    yield diskwork, "make_bell", lambda: -world.next_number()  # no descriptor of another
+    yield diskwork, "make_bell", lambda: -world.next_number()  # never clashes with another fd
     yield diskwork, "Thread", SimThread
     yield node, "ThreadPoolExecutor", lambda *_, **__: object()
     yield node, "Raft", checks.CheckedRaft
@@ -402,7 +402,7 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
 
 
 def compiled_sizes(shape: Shape) -> Iterator[tuple[object, str, Any]]:
-    """Sizes that only sources take from a test."""
+    """Yield the sizes that a test can patch only in uncompiled modules."""
     yield log, "LOG_CACHE_ENTRIES_MAX", shape.cache_entries
     yield replication, "APPEND_ENTRIES_MAX", shape.append_entries
     yield replication, "PROBE_BYTES_MAX", shape.probe_bytes
@@ -414,7 +414,7 @@ def compiled_sizes(shape: Shape) -> Iterator[tuple[object, str, Any]]:
 
 @contextmanager
 def patched(simulation: Simulation) -> Iterator[None]:
-    """Put the replacements in place, and take them away again."""
+    """Install the replacements inside the block, and remove them afterwards."""
     found = list(replacements(simulation))
     olds = [(where, name, vars_of(where)[name]) for where, name, _ in found]
     ACTIVE.append(simulation)
@@ -429,5 +429,5 @@ def patched(simulation: Simulation) -> Iterator[None]:
 
 
 def vars_of(where: object) -> Mapping[str, Any]:
-    """The names of a module or class."""
+    """Return the namespace of a module or class."""
     return vars(where)

@@ -1,4 +1,4 @@
-"""Versions of a program with commands of its own, as its nodes are upgraded and taken back."""
+"""Versions of a program with its own commands, for upgrading and rolling back nodes."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ def first(node: Any, words: Any) -> str:
 
 
 def changed(node: Any, words: Any) -> str:
-    """As `first`, and nobody says that it is another one."""
+    """A changed `first` that does not declare a new version."""
     node.data["own"] = "changed " + words[1] + node.data.get("own", "")[:9]
     return node.data["own"]
 
 
 @version(2, earlier={1: first})
 def second(node: Any, words: Any) -> str:
-    """The next version, with the one before."""
+    """Version 2, which keeps `first` as version 1."""
     node.data["own"] = "second " + words[1]
     return node.data["own"]
 
@@ -35,11 +35,11 @@ HANDLERS = (
     {"new": changed},
 )
 PROGRAMS = range(len(HANDLERS))
-WORKERS: dict[int, Any] = {}  # one for all nodes of a run; it knows who watches its tables
+WORKERS: dict[int, Any] = {}  # shared by all nodes of a run; workers track their tables' watchers
 
 
 def worker_of(program: int) -> Any:
-    """The tables of one version."""
+    """Return the worker with the command tables of one version."""
     if program not in WORKERS:
         worker = WORKERS[program] = MergedWorker(None, BaseWorker(), RedisWorker())
         for name, function in HANDLERS[program].items():

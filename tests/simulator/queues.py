@@ -1,11 +1,11 @@
-"""Clients that wait in BLPOP and its relatives while others push, and some that leave meanwhile.
+"""Clients that block in BLPOP and related commands while others push. Some leave while blocked.
 
-Each element is pushed once. So it is given to one client, or lies in the data in the end. It may be
-missing only where a pop took effect whose client cannot know: the node ended, or could not put it
-back. When all is well none is missing, and who waits longest is served first.
+Each element is pushed once, so it ends up with one client or in the data. It may be missing only if
+a pop took effect without its client's knowledge, because the node died or could not put the element
+back. On a healthy cluster none is missing, and the longest waiter is served first.
 
-Some wait alone, and get one element on a key that nobody else asks for: whoever is not told of it
-gets nothing, and no other client comes by and takes it.
+Some clients wait alone for one element on a private key. No other client takes it, so a missed
+wake-up leaves the client waiting.
 """
 
 from __future__ import annotations
@@ -19,30 +19,30 @@ from tests.simulator.lines import is_doubtful, is_refused
 
 TAKERS: Final = 5
 ALONE: Final = 4
-ALONE_SECONDS: Final = (0.01, 0.5)  # until the element comes, at most
+ALONE_SECONDS: Final = (0.01, 0.5)  # upper bounds on the delay before the push
 WAITING_IN_LINE: Final = 3
 MEETINGS: Final = 20
-MEETINGS_SECONDS: Final = 0.03  # in which all of them begin
-MEETING_SECONDS: Final = 0.004  # between a command that waits and the element for it, at most
-LEAVING_SECONDS: Final = 0.01  # behind a push
-SECONDS: Final = ("0e", "0e", "0.05", "0.3", "1.0")  # of waiting, before the number of a pop
+MEETINGS_SECONDS: Final = 0.03  # all meetings start within this time
+MEETING_SECONDS: Final = 0.004  # the longest gap between a blocking pop and its push
+LEAVING_SECONDS: Final = 0.01  # a client leaves within this time after a push
+SECONDS: Final = ("0e", "0e", "0.05", "0.3", "1.0")  # timeouts; the pop's number is appended
 POPS: Final = ("blpop", "brpop", "bzpopmin", "blmove")
 
 
 class Pop(NamedTuple):
-    """A command that waits. Its time-out is unlike all others, so it can be found in the log."""
+    """A blocking command. Its timeout is unique, so that it can be found in the log."""
 
     words: list[str]
     answer: asyncio.Future[Any]
 
     @property
     def keys(self) -> list[str]:
-        """Those that it takes from."""
+        """The keys that it pops from."""
         return self.words[1:2] if self.words[0] == "blmove" else self.words[1:-1]
 
     @property
     def element(self) -> str:
-        """What it got; "" for nothing."""
+        """The element that it received, or "" if there was none."""
         value = self.answer.result() if self.answer.done() else None
         if isinstance(value, list):
             return str(value[1])
@@ -50,17 +50,17 @@ class Pop(NamedTuple):
 
 
 class Queues(Kind):
-    """Those who push, and those who wait."""
+    """The clients that push, and the clients that block."""
 
     name = "queues"
 
     def begin(self) -> None:
         self.pops: list[Pop] = []
-        self.patient: list[Pop] = []  # those whose clients wait to the end
+        self.patient: list[Pop] = []  # pops whose clients wait until the end
         self.pushed: dict[str, Any] = {}  # element -> the answer to its push
         self.lists = [self.key("queue"), self.key("other")]
         self.scored, self.moved = self.key("scored"), self.key("moved")
-        self.own: list[str] = []  # keys with one client that waits
+        self.own: list[str] = []  # keys with a single waiting client
         self.takers = [Client(self.lines) for _ in range(TAKERS)]
         self.spawn(self._push())
         for taker in self.takers:
@@ -78,7 +78,7 @@ class Queues(Kind):
             else:
                 push = rng.choice(("rpush", "lpush"))
                 answer = await client.send(push, rng.choice(self.lists), *new)
-            if rng.random() < 0.5:  # somebody leaves for whom it may be taken just then
+            if rng.random() < 0.5:  # disconnect a client that may be about to get the element
                 await asyncio.sleep(rng.random() * LEAVING_SECONDS)
                 rng.choice(self.takers).leave()
             self.pushed.update(dict.fromkeys(new, await answer))
@@ -134,11 +134,11 @@ class Queues(Kind):
     async def settle(self) -> None:
         if self.is_calm:
             await self._stand_in_line()
-        if self.is_calm and self.simulation.shape.digests == "all":  # "there is nothing" is on hold
+        if self.is_calm and self.simulation.shape.digests == "all":  # empty replies are held back
             await asyncio.gather(*(self._meet(number) for number in range(MEETINGS)))
 
     async def _meet(self, number: int) -> None:
-        """Wait for an element that comes while the command looks for it."""
+        """Race a blocking pop against the push of its element."""
         client, pusher, key = Client(self.lines), Client(self.lines), self.key(f"meeting {number}")
         await pusher.dial()
         await asyncio.sleep(self.random.random() * MEETINGS_SECONDS)
@@ -149,7 +149,7 @@ class Queues(Kind):
         self.require(answer.done(), "who waits gets what comes meanwhile", key)
 
     async def _stand_in_line(self) -> None:
-        """First come, first served."""
+        """Check that blocked clients are served in the order of their arrival."""
         key = self.key("line")
         machine = self.random.choice(self.simulation.members())
         pusher = Client(self.lines)
@@ -171,7 +171,7 @@ class Queues(Kind):
                 waiting,
             )
 
-    # Afterwards
+    # Final checks
 
     def judge(self) -> None:
         data = self.data()
@@ -202,7 +202,7 @@ class Queues(Kind):
         self.require(len(lost) <= self._doubts(), "no element is lost", lost, self._doubts())
 
     def _doubts(self) -> int:
-        """How many elements may have been taken for clients that do not know."""
+        """Count the elements that may have been popped without their clients' knowledge."""
         if self.is_calm:
             return 0
         logged = {words[-1] for words in self.simulation.checks.effects if words[0] in POPS}

@@ -1,4 +1,4 @@
-"""One simulation from its seed: faults first, then healing, then everything must be well."""
+"""Runs one seed: inject faults, heal them, then check that the cluster has recovered."""
 
 from __future__ import annotations
 
@@ -38,14 +38,14 @@ from tests.simulator.watchers import Watchers
 
 CLUSTER = 0xC1
 KINDS = {kind.name: kind for kind in (Queues, Consumers, Listeners, Watchers)}
-SETTLE_SECONDS = 2.0  # until a new cluster serves, as most do
+SETTLE_SECONDS = 2.0  # most new clusters are serving by then
 FAULT_SECONDS_MIN = 0.5
-CALM_SECONDS = 0.3  # of asking when all is well
-HEAL_SECONDS = 15.0  # until every node has to be well again
+CALM_SECONDS = 0.3  # how long clients run without faults
+HEAL_SECONDS = 15.0  # every node must have recovered by then
 
 
 class Violation(AssertionError):
-    """A rule was broken; says which seed, when, what, and what happened right before."""
+    """A broken rule, with the seed, the step, the message and the trace that led up to it."""
 
     def __init__(self, seed: int, step: int, text: str, trace: list[str], options: Options) -> None:
         tail = "\n".join(trace)
@@ -62,7 +62,7 @@ class Violation(AssertionError):
 
 @dataclass
 class Report:
-    """What one simulation was."""
+    """The summary of one simulation."""
 
     seed: int
     seconds: float = 0.0  # of virtual time
@@ -106,28 +106,28 @@ class Simulation:
         self.operator = Operator(self)
         self.nemesis = Nemesis(self)
 
-    # Telling
+    # Tracing
 
     def say(self, who: str, text: str, *facts: Any) -> None:
-        """One line of the trace; put into words only if somebody reads it."""
+        """Add a line to the trace. It is formatted only if the trace is read."""
         world = self.world
         self.lines.append((world.now, world.steps, who, text, facts))
 
     def count(self, what: str) -> None:
-        """A fault happened."""
+        """Count a fault."""
         self.faults[what] = self.faults.get(what, 0) + 1
 
     def trace(self) -> list[str]:
-        """The lines kept."""
+        """Return the retained lines of the trace, formatted."""
         return [
             f"{time:10.6f} {step:6} {who:>4}  {text % facts if facts else text}"
             for time, step, who, text, facts in self.lines
         ]
 
-    # Making
+    # Setup
 
     def make_clock(self) -> Clock:
-        """Half of all machines run as fast or as slow as any may."""
+        """Draw a clock. Half of them run at the fastest or slowest rate allowed."""
         rng, shape = self.world.random, self.shape
         rate = (1.0 + shape.drift) ** min(max(rng.uniform(-1.0, 1.0), -0.5), 0.5)
         return Clock(rate, rng.randint(-shape.skew_ms, shape.skew_ms) if shape.skew_ms else 0)
@@ -148,7 +148,7 @@ class Simulation:
         return machine
 
     def found(self) -> None:
-        """A cluster whose voters have nothing but the founding entry, or nodes without files."""
+        """Create voters that have only the founding entry, or nodes without any files."""
         rng = self.world.random
         for _ in range(self.shape.nodes):
             self.new_machine()
@@ -176,7 +176,7 @@ class Simulation:
     # Running
 
     def run(self) -> Report:
-        """The whole of it. Raises what broke."""
+        """Run the whole simulation. Raises the error that broke it."""
         world, shape = self.world, self.shape
         with patches.patched(self):
             checks.NOW.append(self.checks)
@@ -208,7 +208,7 @@ class Simulation:
         return self.report()
 
     def _leave_behind(self) -> None:
-        """Before all else, since it takes a cluster that is well and clients that wait."""
+        """Leave a node behind. This comes first: it needs a healthy cluster and blocked clients."""
         world = self.world
         if world.run(SETTLE_SECONDS, self.operator.is_settled):
             world.run(world.now + CALM_SECONDS)
@@ -228,11 +228,11 @@ class Simulation:
         )  # fmt: skip
 
     def later_start(self, machine: Machine) -> None:
-        """A node ended: its supervisor starts it again in a while."""
+        """Have the supervisor restart a stopped node after a delay."""
         self.nemesis.node_ended(machine)
 
     def leader(self) -> Machine | None:
-        """Who leads the newest term."""
+        """Return the leader of the newest term, if any."""
         found = [
             machine
             for machine in self.machines.values()
@@ -264,7 +264,7 @@ class Simulation:
             "a leader and all members back in time after healing", self.operator.why(),
         )  # fmt: skip
         self.clients.asking = False
-        self.kinds.rest()  # a node that comes from far behind may be slower than they
+        self.kinds.rest()  # a node that is far behind might never catch up with them
         world.run(
             min(deadline, world.now + self.shape.answer_seconds + 0.5),
             lambda: not self.clients.pending,
@@ -293,15 +293,15 @@ class Simulation:
         require(False, "every member serves in time after healing", self.operator.why())
 
     def _plan(self, event: str) -> None:
-        """What is planned is no accident: who asked a node for something knows what became of it.
+        """Check that a planned stop, transfer or removal leaves no client in doubt.
 
-        Only where a majority is left that can answer.
+        Skipped where the remaining voters would not be a majority.
         """
         world, clients = self.world, self.clients
         members = self.members()
         if len(members[0].raft.membership.voters) == 2:
             return
-        world.run(world.now + CONNECT_SECONDS_MAX + 0.5)  # some still dial what was cut off
+        world.run(world.now + CONNECT_SECONDS_MAX + 0.5)  # wait out dials begun during a cut
         clients.go_on()
         self.kinds.begin(is_calm=True)
         world.run(world.now + 0.3)
@@ -321,7 +321,7 @@ class Simulation:
         require(clients.doubts == before, "nobody is left in doubt by what is planned", event)
 
     def _finish(self) -> None:
-        """The same data everywhere, and a history that one order explains."""
+        """Check that all nodes hold the same data, and that the history is linearizable."""
         world = self.world
 
         def even() -> bool:
@@ -343,11 +343,11 @@ class Simulation:
 
 
 def frozen(data: dict[Any, Any]) -> dict[Any, Any]:
-    """Data that can be compared."""
+    """Return the data in a form that can be compared."""
     return {key: freeze(value) for key, value in data.items()}
 
 
-RUNS: list[int] = []  # since garbage was collected: it may not be during a run
+RUNS: list[int] = []  # the runs since the last garbage collection, which is off during a run
 RUNS_PER_COLLECTION = 20
 
 
@@ -366,7 +366,7 @@ def simulate(seed: int, options: Options | None = None) -> Report:
             seed, simulation.world.steps, text, simulation.trace(), simulation.options
         ) from error
     finally:
-        WORKERS.clear()  # or it would hold all that was
+        WORKERS.clear()  # otherwise it would keep the whole run alive
         logging.disable(disabled)
         if collecting:
             gc.enable()

@@ -1,4 +1,4 @@
-"""What a seed decides before anything happens: sizes, times and how bad things are."""
+"""The parameters that a seed draws before the run: sizes, times and the severity of faults."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from pyraft_fast._entry import HEADER_SIZE
 
 @dataclass
 class Options:
-    """What a caller may choose. `seconds` is how long there are faults (0: the seed decides)."""
+    """The caller's options. `seconds` is how long faults last (0: the seed decides)."""
 
     seconds: float = 0.0
     trace: bool = False  # keep every line instead of the last ones
-    lines: int = 120  # of the trace that a violation carries
+    lines: int = 120  # how many trace lines a violation carries
     nodes: int = 0  # 0: the seed decides
     kinds: tuple[str, ...] | None = None  # of clients with connections; None: the seed decides
 
 
-ELECTIONS = ((120, 240), (120, 240), (400, 800))  # the longer, the more clocks drift apart
+ELECTIONS = ((120, 240), (120, 240), (400, 800))  # longer timeouts let clocks drift further apart
 KINDS_SHARE = 0.35  # of runs that have clients with connections
 SLOW_SHARE = 0.15  # of runs with long messages on a slow network
-DRIFT_MAX = 0.2  # the bound that leases are promised for
+DRIFT_MAX = 0.2  # the largest drift for which leases are guaranteed
 
 PLANNED = ("", "", "", "", "", "stop", "stop", "transfer", "remove")
 LEVELS = (
@@ -54,7 +54,7 @@ class Shape:
     clients: int = 3
     keys: int = 3
     think: float = 0.03
-    drift: float = 0.0  # by how much one machine's clock may run faster than another's
+    drift: float = 0.0  # how much faster one machine's clock may run than another's
     skew_ms: int = 0
     delay: float = 0.001
     jitter: float = 0.001
@@ -62,31 +62,32 @@ class Shape:
     repeat: float = 0.0
     overtake: float = 0.0
     pace: float = 0.15  # seconds between faults
-    reads: str = "linearizable"  # the level that nodes are set to
-    levels: tuple[str, ...] = ()  # what clients draw the level of each read from
+    reads: str = "linearizable"  # the nodes' default read level
+    levels: tuple[str, ...] = ()  # clients draw each read's level from these
     digests: str = "sampled"
     founding: str = "files"  # or "join": the nodes find each other
     append_bytes: int = 1 << 20  # of entries in one message
     append_entries: int = 4096
     inflight: int = 64  # messages
-    cache_entries: int = 1 << 16  # of the log in memory
-    pending_batches: int = 256  # of one node under way
-    read_bytes: int = 4096  # of a socket at once
-    read_ahead: int = 65536  # of a log file beyond what is asked for
-    speed: float = 0.0  # of the network once a message is long, bytes a second; 0: as they come
-    long_bytes: int = 1 << 16  # unsent: a message of which so much is counts as long
-    probe_bytes: int = 1 << 16  # of entries for a peer whose log is not known
-    queue_bytes: int = 96 << 20  # unsent, before a link takes no more
-    value_bytes: int = 0  # of the longest value; 0: there are no long ones
+    cache_entries: int = 1 << 16  # log entries kept in memory
+    pending_batches: int = 256  # in flight per node
+    read_bytes: int = 4096  # per socket read
+    read_ahead: int = 65536  # how far a read of a log file goes beyond the request
+    speed: float = 0.0  # the network's bytes per second for long messages; 0: unlimited
+    long_bytes: int = 1 << 16  # a message counts as long while this many bytes are unsent
+    probe_bytes: int = 1 << 16  # bytes of entries sent to a peer whose log is unknown
+    queue_bytes: int = 96 << 20  # unsent bytes at which a link accepts no more
+    value_bytes: int = 0  # the size of the longest value; 0: no long values
     kinds: tuple[str, ...] = ()  # of clients with connections; see `kinds`
-    memory_bytes: int = 0  # that a node may use; no seed draws it, see `test_evicting`
+    memory_bytes: int = 0  # a node's memory limit; set by `test_evicting`, never drawn
     eviction: str = "noeviction"
-    planned: str = ""  # what is done on purpose when all is well again
+    planned: str = ""  # the planned event after healing
     weights: dict[str, int] = field(default_factory=dict)
 
 
 def draw(rng: Random, options: Options, faults: dict[str, int], kinds: Collection[str]) -> Shape:
-    """The shape of a seed. Runs leave some faults out and have more of others: few hide less."""
+    """Draw a run's shape. Each run omits some faults and boosts others, as faults mask each
+    other."""
     shape = Shape()
     shape.nodes = options.nodes or rng.choice([1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 7])
     shape.fault_seconds = options.seconds or rng.choice([1.5, 2.0, 2.0, 3.0, 3.0, 5.0])
@@ -124,21 +125,21 @@ def draw(rng: Random, options: Options, faults: dict[str, int], kinds: Collectio
         _slow_down(shape, rng)
     shape.planned = rng.choice(PLANNED)
     if shape.planned == "remove" and shape.digests == "all":
-        shape.planned = "stop"  # nobody confirms the last answers of a node that was removed
+        shape.planned = "stop"  # nothing confirms the last replies of a removed node
     if options.kinds is not None:
         shape.kinds = options.kinds
     elif rng.random() < KINDS_SHARE:
         shape.kinds = tuple(rng.sample(list(kinds), rng.choice((1, 1, len(kinds)))))
     if shape.kinds:
-        shape.clients = min(shape.clients, 2)  # others ask, too
-        shape.fault_seconds = min(shape.fault_seconds, 3.0)  # more comes before and after
-        if not shape.value_bytes:  # which no snapshot of long values would catch up with
-            shape.tail_entries = min(shape.tail_entries, 3)  # snapshots replace what nodes have
+        shape.clients = min(shape.clients, 2)  # the other kinds add load too
+        shape.fault_seconds = min(shape.fault_seconds, 3.0)  # these runs have extra phases
+        if not shape.value_bytes:  # snapshots of long values would never catch up
+            shape.tail_entries = min(shape.tail_entries, 3)  # so that nodes install snapshots
     return shape
 
 
 def _slow_down(shape: Shape, rng: Random) -> None:
-    """A network on which the longest values take longer than an election."""
+    """Slow the network so that the longest values take longer than an election timeout."""
     shape.speed = rng.choice([20_000.0, 60_000.0])
     shape.value_bytes = int(shape.speed * shape.election_ms_max / 1000 * 2)
     shape.long_bytes = rng.choice([512, 2048])

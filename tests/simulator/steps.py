@@ -1,8 +1,8 @@
-"""What each step must keep, long before its breach shows: who counts whom for what.
+"""Rules on single steps, which catch a bug long before it does visible harm.
 
-The thesis proves safety from a few rules on single steps. A breach of one of them hurts only when
-two or three faults meet; seen at the step, few seeds show it. Facts of other nodes come from
-`Durable`, which knows what lies on every disk.
+The Raft thesis proves safety from a few rules on single steps. Breaking one does harm only when two
+or three faults coincide, but a check at the step itself catches it within a few seeds. Facts about
+other nodes come from `Durable`, which knows what is on every disk.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ LOG_KINDS = (KIND_NOOP, KIND_COMMANDS, KIND_CONFIG)
 
 
 class Steps:
-    """The rules on single steps, of one simulation."""
+    """Checks the single-step rules in one simulation."""
 
     def __init__(self, checks: Checks) -> None:
         self.checks = checks
@@ -34,11 +34,11 @@ class Steps:
         self.newest: dict[int, tuple[str, float, int]] = {}  # node -> leader heard, when, its term
         self.reads: dict[tuple[int, str, int], tuple[int, bool, float]] = {}
         self.newest_applied = 0  # by any state machine
-        self.answers: dict[tuple[int, int], dict[int, int]] = {}  # of peers, to a leader's term
-        self.alone: dict[tuple[int, int], int] = {}  # since which tick no majority answers it
+        self.answers: dict[tuple[int, int], dict[int, int]] = {}  # peers' last replies, per leader
+        self.alone: dict[tuple[int, int], int] = {}  # the tick since which no majority has replied
 
     def began(self, raft: Raft) -> None:
-        """A node that starts knows its term, and its vote in it."""
+        """Check that a starting node remembers its term and its vote."""
         self.moving.began(raft)
         known = self.checks.durable.get(raft.incarnation)
         term, vote = (0, "") if known is None else known.vote
@@ -47,7 +47,7 @@ class Steps:
                 raft.nid, (raft.term, raft.vote), (term, vote))  # fmt: skip
 
     def elected(self, raft: Raft) -> None:
-        """A majority's votes for a new leader are on disk (thesis section 3.4)."""
+        """Check that a majority's votes for a new leader are on disk (thesis section 3.4)."""
         voters = raft.membership.voters
         durable = self.checks.durable
         given = []
@@ -63,7 +63,7 @@ class Steps:
         )  # fmt: skip
 
     def counting(self, raft: Raft, index: int) -> None:
-        """A leader commits by counting only what is of its own term (section 3.6.2)."""
+        """Check that a leader commits by counting only entries of its own term (section 3.6.2)."""
         if raft.role is Role.LEADER:
             term = raft.log.term(index)
             require(term == raft.term, "only the own term is committed by counting",
@@ -77,12 +77,12 @@ class Steps:
         return self.checks.simulation.world.now
 
     def _lease_seconds(self, raft: Raft, leader: str) -> float:
-        """How long a lease lasts in the world, by the clock of the leader that holds it."""
+        """Return a lease's duration in world time, given the clock rate of its leader."""
         rate = self.checks.simulation.machines[leader].clock.rate
         return raft.config.lease_ms / 1000 / rate
 
     def stepped(self, raft: Raft, message: Message) -> None:
-        """A message was taken: a leader was heard, or a read asked for."""
+        """Record a processed message, such as a leader's heartbeat or a read request."""
         if message.kind == MessageKind.HEARTBEAT and message.flag:
             if (raft.leader, raft.term) == (message.sender, message.term):
                 self.heard[raft.incarnation, raft.leader, raft.term] = self.now
@@ -98,7 +98,7 @@ class Steps:
             answers[message.incarnation] = raft.ticks
 
     def leading(self, raft: Raft) -> None:
-        """A leader that no majority answers for an election timeout steps down (section 6.2)."""
+        """Check that a leader steps down after an election timeout without a majority (6.2)."""
         key = (raft.incarnation, raft.term)
         answers = self.answers.setdefault(key, {})
         answers[raft.incarnation] = raft.ticks
@@ -115,19 +115,19 @@ class Steps:
                 "a leader that no majority answers steps down", raft.nid, key, answers)  # fmt: skip
 
     def ticked(self, raft: Raft, role: Role, leader: str) -> None:
-        """A tick has passed; before it the node had that role and that leader."""
+        """Check a tick, given the node's previous role and leader."""
         self.moving.ticked(raft, role, leader, self.answers.get((raft.incarnation, raft.term), {}))
 
     def reading(self, raft: Raft, nid: str, context: int, by_lease: bool) -> None:
-        """`nid` ("" for itself) asks a leader for a read index."""
+        """Record that `nid` ("" for the leader itself) asks a leader for a read index."""
         if raft.role is Role.LEADER:
             key = (raft.incarnation, nid, context)
             self.reads.setdefault(key, (raft.term, by_lease, self.now))
 
     def answered(self, raft: Raft, nid: str, context: int) -> None:
-        """A read index is given: a majority took this node for its leader since it was asked.
+        """Check that a majority has recognised this leader since the read index was requested.
 
-        With a lease it is enough that they did so within the time that they promise.
+        For a lease read, it is enough that they did so within the lease period.
         """
         term, by_lease, since = self.reads.pop((raft.incarnation, nid, context), (0, False, 0.0))
         if term != raft.term or raft.role is not Role.LEADER:
@@ -145,13 +145,13 @@ class Steps:
                 raft.nid, term, context, by_lease, followed)  # fmt: skip
 
     def applied(self, nid: str, head: Header) -> None:
-        """Clients of `nid` may hear of this entry: no lease that shows elsewhere lacks it."""
+        """Check that other nodes' live leases cover an entry that clients of `nid` can now see."""
         if head.kind not in LOG_KINDS or head.index <= self.newest_applied:
             return
         self.newest_applied = head.index
         for machine in self.checks.simulation.machines.values():
             words = None if machine.child is None else machine.child.ring.posted()
-            if words is None or machine.nid == nid:  # there it is looked at which of both is ahead
+            if words is None or machine.nid == nid:  # this node compares its own lease and index
                 continue
             index, _, until_ms = words
             steady_ms = machine.clock.boottime(self.now) * 1000
@@ -159,7 +159,7 @@ class Steps:
                     machine.nid, words, steady_ms, nid, head.index)  # fmt: skip
 
     def promising(self, raft: Raft, vote: str, message: Message | None) -> None:
-        """A vote keeps the promise that leaders build their leases on (section 6.4.1)."""
+        """Check that a vote keeps the promise on which leases rely (section 6.4.1)."""
         leader, when, _ = self.newest.get(raft.incarnation, ("", 0.0, 0))
         if len(raft.membership.voters) == 1:
             return
@@ -177,10 +177,10 @@ class Steps:
     # Disks
 
     def took(self, raft: Raft) -> None:
-        """What a node counts as safe, on its own disk or a peer's, is on that disk."""
+        """Check that what a node counts as durable, locally or at a peer, is on that disk."""
         self._observed(raft)
         log = raft.log
-        if log.stable >= log.first:  # else a snapshot is the proof
+        if log.stable >= log.first:  # otherwise a snapshot covers it
             self._held(raft, raft.nid, raft.incarnation, log.stable)
         if raft.role is Role.LEADER:
             self.leading(raft)
@@ -188,7 +188,7 @@ class Steps:
                 self._held(raft, peer.nid, peer.incarnation, peer.match)
 
     def _observed(self, raft: Raft) -> None:
-        """Who is never to vote has no vote in any membership, and stands for no election."""
+        """Check that an observer is never a voter in any membership, and never campaigns."""
         for machine in self.checks.simulation.machines.values():
             if machine.observes and not machine.was_promoted:
                 member = raft.membership.get(machine.nid)
@@ -199,7 +199,7 @@ class Steps:
                         "an observer follows", raft.nid, raft.role)  # fmt: skip
 
     def left(self, raft: Raft, before: Membership, after: Membership) -> None:
-        """Who was not asked to leave does so only where the others could lose one more."""
+        """Check that a member is removed unasked only if the rest could survive another failure."""
         machines = self.checks.simulation.machines
         gone = [m for m in before.members if after.get(m.nid) is None]
         if not gone or machines[gone[0].nid].wants_out:
@@ -221,18 +221,18 @@ class Steps:
         if durable is None or term < 0 or durable.vote[0] > raft.term:
             return
         if incarnation in self.checks.of_the_past:
-            return  # who counted it finds out when it calls
+            return  # a leader that counted it finds out on the next contact
         held = durable.term_at(index)
         require(held in (0, term), "what is counted is on disk",
                 raft.nid, nid, index, term, held)  # fmt: skip
 
     def asking(self, message: Message) -> None:
-        """A candidate says how complete its log is."""
+        """Record the last log position that a candidate reports."""
         asked = (message.log_term, message.index)
         self.asked[message.sender, message.incarnation, message.term] = asked
 
     def voting(self, raft: Raft, term: int, candidate: str) -> None:
-        """A vote goes to a log that is at least as complete (section 3.6.1)."""
+        """Check that a vote goes only to a log that is at least as up to date (section 3.6.1)."""
         log = raft.log
         asked = self.asked.get((candidate, raft.known.get(candidate, 0), term))
         if asked is not None and log.last >= log.first:

@@ -1,4 +1,4 @@
-"""The simulator can fail: it sees each quick bug within the seeds stated for it.
+"""The simulator can fail: it catches each quick bug within the stated number of seeds.
 
 The others take longer; `python -m tests.simulator.bugs` tries them all.
 """
@@ -12,7 +12,7 @@ from tests.simulator.bug import Bug
 from tests.simulator.bugs import BUGS, QUICK, hunt
 
 QUICKEST = [bug for bug in QUICK if bug.seeds <= 10]
-EACH_TIME = QUICKEST[::2]  # of every part of the program some
+EACH_TIME = QUICKEST[::2]  # a few from every part of the product
 OTHERS = [bug for bug in QUICK if bug not in EACH_TIME]
 
 

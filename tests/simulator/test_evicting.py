@@ -1,4 +1,4 @@
-"""Keys go for want of memory while everything goes wrong, and all nodes hold the same ones."""
+"""All nodes hold the same keys while the leader evicts under memory pressure and faults."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ SEEDS = 60 if IS_LONG else 6
 
 
 def write(simulation: Simulation, rng: Random) -> None:
-    """Set keys with an end at any node, as long as clients ask."""
+    """Set expiring keys at random nodes while the clients are running."""
     ups = [each for each in simulation.machines.values() if each.is_up and each.service]
     machine = rng.choice(ups) if ups else None
     if machine is not None and machine.serving is not None and simulation.clients.asking:
@@ -28,7 +28,7 @@ def write(simulation: Simulation, rng: Random) -> None:
 
 
 def test_nodes_stay_equal_while_the_leader_removes_keys(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Those with an end, whose values no client judges. There is always too little memory."""
+    """Memory is always short. Only expiring keys are evicted, and no client checks those."""
     chosen = []
     choose = Policy.choose
 

@@ -1,7 +1,7 @@
-"""A member is removed on purpose while its clients write: each hears what became of its command.
+"""A member is removed on purpose while its clients write, and each learns its command's outcome.
 
-The seed decides when that is asked for, and of whom. Windows, messages and rings are as small as
-any run has them. The node applies the log in small pieces, and stands still for a moment sometimes.
+The seed decides when the removal is requested, and at which node. Windows, messages and rings are
+as small as in any run. The node applies the log in small pieces, and sometimes pauses briefly.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ SMALL = {
 
 
 def pause_serving(machine: Machine, seconds: float) -> None:
-    """Let the serving process of a node stand still, as a long handler does."""
+    """Pause a node's serving process, as a slow handler would."""
     for process in machine.pause("serving"):
         machine.world.harness.after(seconds, process.go_on)
 

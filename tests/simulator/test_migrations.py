@@ -1,4 +1,4 @@
-"""A machine is migrated in small steps while nodes die, go back and catch up from snapshots."""
+"""A machine is migrated in small steps while nodes die, roll back and catch up from snapshots."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Host(simulated.SimHost):
 
 @pytest.fixture(autouse=True)
 def small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Steps of one item, without the real forks and files that a simulation does not have."""
+    """Migrate one item per step, without the real forks and files that a simulation lacks."""
 
     def rehearse_here(self: Any, function: Any) -> Any:
         return SimpleNamespace(is_running=False, results=function, close=list)

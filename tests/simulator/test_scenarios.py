@@ -1,4 +1,4 @@
-"""Scenes from seeds that once failed, played without dice."""
+"""Scripted scenes taken from seeds that once failed."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class Scene:
 
 
 def test_a_laggard_answers_a_leader_that_was_set_up_anew_behind_its_back() -> None:
-    """It knows the leader's name with the incarnation of before; the leader refused its links."""
+    """The laggard knows only the leader's old incarnation. The leader must accept its links."""
     with Scene(5) as scene:
         laggard, lost = scene.followers()[:2]
         scene.cut_off(laggard)
@@ -97,7 +97,7 @@ def test_a_laggard_answers_a_leader_that_was_set_up_anew_behind_its_back() -> No
 
 
 def test_a_node_that_moved_finds_a_leader_it_never_heard_of() -> None:
-    """Its leader is a newcomer, which looks for it at its old address."""
+    """The leader is a new member, which looks for the node at its old address."""
     with Scene(3) as scene:
         mover = scene.followers()[0]
         mover.is_held = True
@@ -121,11 +121,11 @@ def test_a_node_that_moved_finds_a_leader_it_never_heard_of() -> None:
 
 
 def test_a_snapshot_beyond_the_known_commit_leaves_the_log_as_the_core_knows_it() -> None:
-    """A new consensus process has not heard yet that what its serving side applied is committed."""
+    """A new consensus process does not yet know that the applied entries are committed."""
     with Scene(3, segment_bytes=4096, tail_entries=0) as scene:
         leader, (node, other) = scene.leader(), scene.followers()
         leader.disk_delay = other.disk_delay = (0.5, 0.5)
-        node.disk_delay = (0.0, 0.0)  # it writes all of this before any of it is committed
+        node.disk_delay = (0.0, 0.0)  # it writes all entries before any is committed
         harness, clients = scene.simulation.world.harness, scene.simulation.clients
         for number in range(60):
             value = f"{number:0200}"
@@ -140,7 +140,7 @@ def test_a_snapshot_beyond_the_known_commit_leaves_the_log_as_the_core_knows_it(
         driver = node.child.main._node._driver
         scene.until(lambda: driver.snapshot is not None and driver.disk.is_idle)
         assert driver.snapshot.index > node.raft.log.commit
-        scene.simulation.world.current = node.child.process  # whose disk it is
+        scene.simulation.world.current = node.child.process  # the process that owns the disk
         first = node.raft.log.first
         assert node.raft.log.read(first, first + 1, 1)
         scene.mend()
@@ -148,7 +148,7 @@ def test_a_snapshot_beyond_the_known_commit_leaves_the_log_as_the_core_knows_it(
 
 
 def test_a_snapshot_stays_until_a_serving_process_that_stood_still_has_loaded_it() -> None:
-    """Newer ones came meanwhile, and of those that nobody waits for only two are kept."""
+    """Newer snapshots arrive meanwhile, and only two of those that are not awaited are kept."""
     with Scene(3, segment_bytes=4096, tail_entries=0) as scene:
         leader, (node, _) = scene.leader(), scene.followers()
         harness, clients = scene.simulation.world.harness, scene.simulation.clients
@@ -174,7 +174,7 @@ def test_a_snapshot_stays_until_a_serving_process_that_stood_still_has_loaded_it
 
 
 def test_two_nodes_that_moved_at_once_find_each_other_by_one_list_that_is_right() -> None:
-    """The leader needs nobody and had asked its list once, while the other could not be reached."""
+    """The leader is the sole voter, and first tries its list while the other is unreachable."""
     with Scene(2) as scene:
         operator, network = scene.simulation.operator, scene.simulation.network
         leader, other = scene.leader(), scene.followers()[0]
@@ -184,7 +184,7 @@ def test_two_nodes_that_moved_at_once_find_each_other_by_one_list_that_is_right(
             machine.is_held = True
             machine.kill()
             machine.move(number)
-        leader.ensemble = [(other.nid, other.addr)]  # the other's list names nobody any more
+        leader.ensemble = [(other.nid, other.addr)]  # the other node's list is out of date
         scene.cut_off(leader)
         for machine in (leader, other):
             machine.is_held = False
@@ -222,12 +222,12 @@ def test_a_node_whose_files_were_put_back_is_refused_by_all_and_comes_back_empty
 
 
 def test_a_node_that_stands_still_survives_the_end_of_its_consensus_process() -> None:
-    """What it cannot run lay in the ring once more, and ended it."""
+    """The entry that it cannot run is put into the ring again, which must not stop the node."""
     with Scene(3) as scene:
         node, clients = scene.followers()[0], scene.simulation.clients
         node.serving.soon(clients._aside, node, ("own", "x"))
         scene.until(lambda: "own" in node.host.store.data)
-        node.program = 2  # whose `own` is another one
+        node.program = 2  # which has a different `own`
         node.kill()
         scene.until(
             lambda: node.is_up and bool(node.service) and bool(node.service.shard.standstill)

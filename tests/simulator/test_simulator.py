@@ -1,4 +1,4 @@
-"""The simulator over some hundred seeds, and the promises that it makes itself."""
+"""Runs the simulator over a few hundred seeds, and tests its own guarantees."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_seeds_are_clean_and_bring_every_kind_of_fault() -> None:
     lines = found.stdout.splitlines()
     assert any(line.startswith(f"{SEEDS} seeds, ") for line in lines)
     if not IS_LONG:
-        return  # they do not bring everything
+        return  # these seeds do not cover everything
     counts = {line[12:]: int(line[:10]) for line in lines if line[:10].strip().isdigit()}
     missing = set(FAULTS) - set(counts)
     assert not missing
@@ -58,7 +58,7 @@ def test_seeds_are_clean_and_bring_every_kind_of_fault() -> None:
 
 
 def test_a_seed_decides_everything() -> None:
-    """Two processes whose sets and dicts differ see the same run, to the last line."""
+    """Two processes with different hash seeds produce the same run, to the last line."""
     code = FINGERPRINT.replace("SEEDS", str((3, 24) if IS_LONG else (24,)))
     one, other = (command("-c", code, hash_seed=seed) for seed in ("1", "2"))
     assert one.returncode == 0, one.stderr
@@ -66,7 +66,7 @@ def test_a_seed_decides_everything() -> None:
 
 
 def test_a_violation_tells_how_to_replay_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where nothing is ever synced, somebody soon acknowledges what a crash takes away."""
+    """If nothing is ever synced, a node soon acknowledges entries that a crash then loses."""
     write = patches.SimPen.write
     monkeypatch.setattr(
         patches.SimPen, "write", lambda pen, fd, data, at, _: write(pen, fd, data, at, False)
@@ -90,7 +90,7 @@ def violation_in(seeds: int) -> str:
 
 
 def test_a_rule_on_an_answer_ends_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is looked at in a callback, and what such a one raises is only logged."""
+    """The rule is checked in a callback, whose exceptions are normally only logged."""
     monkeypatch.setattr(clients, "FAILURES", ())
     assert "an error a client may see" in violation_in(5)
 
@@ -99,7 +99,7 @@ def test_a_rule_on_an_answer_ends_the_run(monkeypatch: pytest.MonkeyPatch) -> No
 def test_a_node_that_does_not_come_up_needs_a_reason(
     monkeypatch: pytest.MonkeyPatch, error: Exception
 ) -> None:
-    """The third time that a node opens its log it says that it cannot."""
+    """A node fails the third time that it opens its log."""
     opens: dict[str, int] = {}
     open_log = checks.CheckedWal.open
 
@@ -115,7 +115,7 @@ def test_a_node_that_does_not_come_up_needs_a_reason(
 
 
 def test_a_fault_excuses_no_other_stop(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A sync fails, which may stop a node; but that is not what it says when it stops."""
+    """A failed sync may stop a node, but here the node gives a different reason."""
     monkeypatch.setattr(checks.CheckedWal, "lost", lambda *_: InvariantError("it is odd"))
     text = violation_in(20)
     assert checks.STOPPED in text and "it is odd" in text

@@ -1,9 +1,10 @@
-"""Clients that count by WATCH, GET, MULTI, SET and EXEC, beside others that use INCR.
+"""Clients that increment counters with WATCH, GET, MULTI, SET and EXEC, while others use INCR.
 
-One counter is the field of a hash, which commands change in place.
+One counter is a hash field, which commands change in place.
 
-Each transaction that took effect has counted one step and left a mark, and no two made the same
-step. Whether it took effect is the same on every node: that shows in the state of each entry.
+Each transaction that took effect incremented once and left a mark, and no two made the same
+increment. All nodes must agree on whether it took effect, which is checked through the state after
+each entry.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ FIELD: Final = "n"
 
 
 class Watchers(Kind):
-    """Those who watch, and those who need not."""
+    """The clients that use WATCH, and the clients that use INCR."""
 
     name = "transactions"
 
@@ -53,11 +54,11 @@ class Watchers(Kind):
             line = await client.dial()
             counters = self.random.sample(self.counters, self.random.choice((1, 2)))
             if not await self._try(line, counters):
-                client.leave()  # with all that it has watched or begun
+                client.leave()  # abandoning its watches and any open transaction
                 await asyncio.sleep(PAUSE_SECONDS)
 
     async def _try(self, line: Line, counters: list[str]) -> bool:
-        """Count all of them up by one, if nobody else does; False where that is refused."""
+        """Increment all `counters` unless another client does. Return False if refused."""
         found = []
         for counter in counters:
             if await line.send("watch", counter) != "OK":
@@ -81,7 +82,7 @@ class Watchers(Kind):
         return verdict is None or isinstance(verdict, list)
 
     async def settle(self) -> None:
-        """Where nobody else writes a transaction happens, whichever node is asked."""
+        """Check that an uncontended transaction succeeds on every node."""
         if not self.is_calm:
             return
         for machine in self.simulation.members():
@@ -94,7 +95,7 @@ class Watchers(Kind):
             self.require(verdict == ["OK"], "nobody has broken this watch", machine.nid, verdict)
             line.leave()
 
-    # Afterwards
+    # Final checks
 
     def judge(self) -> None:
         data = self.data()
