@@ -1,6 +1,7 @@
-"""Tests run what is written in Python from its sources, so that they can look into it and replace
-parts of it, as the simulator does with its deliberate bugs. Nodes that they start as processes run
-it compiled, as everywhere; so do the tests that `test_compiled.py` repeats.
+"""Tests import the Python modules from source, so that they can inspect and replace parts of them.
+
+The simulator's deliberate bugs rely on this. Nodes that tests start as processes run the compiled
+modules, as in production. So do the tests that `test_compiled.py` repeats.
 """
 
 from __future__ import annotations
@@ -14,15 +15,15 @@ from types import ModuleType
 from typing import Final
 
 COMPILED: Final = "PYRAFT_FAST_TEST_COMPILED"  # set: tests in this process use compiled modules
-LONG: Final = "PYRAFT_FAST_TEST_LONG"  # set: tests that take long run, too, and others try all
-SHIPPED_SIZES: Final = "PYRAFT_FAST_TEST_SHIPPED_SIZES"  # set: the simulator leaves those alone
+LONG: Final = "PYRAFT_FAST_TEST_LONG"  # set: run the slow tests too, and all cases of the others
+SHIPPED_SIZES: Final = "PYRAFT_FAST_TEST_SHIPPED_SIZES"  # set: the simulator does not patch them
 
 
 class Source(SourceFileLoader):
-    """Loads a module from its source, as mypyc understands it.
+    """Loads a module from source, with the semantics that mypyc gives it.
 
-    That makes `data.get(key)` the `get` of any dict, which notes nothing and unpacks nothing. Where
-    a source counts on it, it says `as it lies there`.
+    mypyc compiles `data.get(key)` to the plain `dict.get`, which neither records the access nor
+    unpacks the value. A source line that relies on this is marked `as it lies there`.
     """
 
     MARK: Final = b"  # as it lies there"
@@ -34,7 +35,7 @@ class Source(SourceFileLoader):
         return super().path_stats(path)
 
     def get_data(self, path: str, is_own: bool = False) -> bytes:
-        data = super().get_data(path)  # of bytecode, too, where the pattern would take long
+        data = super().get_data(path)  # also called for bytecode, where the pattern would be slow
         if is_own or self.MARK not in data:
             return data
         return self.LIES.sub(rb"dict.get(\1, key)", data)
@@ -47,7 +48,7 @@ class FromSources:
     def find_spec(
         name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """The spec of a module's source; None: others may look for it."""
+        """Return the spec of a module's source, or None to leave it to other finders."""
         if not name.startswith("pyraft_fast.") or not path:
             return None
         for folder in path:

@@ -1,4 +1,4 @@
-"""Certificates for tests, made anew each time: one authority, and who it has signed for."""
+"""Freshly generated test certificates: one authority, and the certificates that it signs."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ BOTH = ["SERVER_AUTH", "CLIENT_AUTH"]
 
 
 class Authority:
-    """Signs certificates, as files in a folder."""
+    """Signs certificates and writes them to a folder."""
 
     def __init__(self, folder: Path, name: str = "ca") -> None:
         self.folder = folder
@@ -49,7 +49,7 @@ class Authority:
         return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
     def context(self, name: str = "") -> ssl.SSLContext:
-        """What a client needs; with a name it shows a certificate."""
+        """Return a client's TLS context. With a name, the client presents a certificate."""
         context = ssl.create_default_context(cafile=self.file)
         if name:
             context.load_cert_chain(*self.sign(name))

@@ -103,7 +103,7 @@ def said(reporter: pytest.TerminalReporter, name: str) -> list[str]:
 def pytest_terminal_summary(
     terminalreporter: pytest.TerminalReporter, config: pytest.Config
 ) -> None:
-    """What each fault cost, and with --rewrite-golden which transcripts have changed."""
+    """Print each fault's cost and, with --rewrite-golden, the transcripts that changed."""
     if rounds := said(terminalreporter, ROUND):
         terminalreporter.section("faults: the longest time without an acknowledged write")
         for line in [ROUNDS_HEAD, *rounds]:

@@ -1,9 +1,12 @@
-"""The other process in tests of ring, pipe and start: run by `start_child(module=...)`.
+"""The child process in tests of the ring, the pipe and spawning, run by `start_child(module=...)`.
 
-The first message, START, says which part to play. `write` sends a stream of records that its seed
-decides, `read` takes one, both answer DONE with (records, checksum); `post` changes the notice
-until a byte comes, and answers the last number; `report` answers what a child process finds around
-it; `wait` does nothing until its parent is gone.
+The first message, START, names the part to play:
+
+- `write` sends a seeded stream of records, and `read` receives one. Both answer DONE with (records,
+  checksum).
+- `post` keeps changing the notice until a byte arrives, then answers with the last number.
+- `report` describes the environment that the child finds.
+- `wait` does nothing until its parent is gone.
 """
 
 from __future__ import annotations
@@ -38,7 +41,7 @@ def stream(seed: int, count: int, length_max: int) -> Iterator[bytes]:
 
 
 class Side:
-    """What both parts need: the bell to listen to, and the pipe that ends with the other side."""
+    """What reader and writer both need: a bell, and a pipe that closes when the peer exits."""
 
     def __init__(self, link: socket.socket, bell: int) -> None:
         self.link = link
@@ -46,7 +49,7 @@ class Side:
         self.sleeps = 0
 
     def rest(self) -> None:
-        """Until the bell rings. Raises Gone at the other's end, TimeoutError when nobody rings."""
+        """Wait for the bell. Raises Gone if the peer exits, or TimeoutError if it never rings."""
         self.sleeps += 1
         ready, _, _ = select.select([self.bell, self.link], [], [], WAIT_SECONDS)
         if not ready:
@@ -157,7 +160,7 @@ def play_wait(ends: spawn.Ends, wish: dict[str, Any]) -> object:
 
 
 def play_post(ends: spawn.Ends, wish: dict[str, Any]) -> object:
-    """Post as fast as it goes until told to stop; the three words always belong together."""
+    """Post as fast as possible until told to stop. The three words are always consistent."""
     ends.pipe.setblocking(False)
     number = 0
     while True:
@@ -178,7 +181,7 @@ PARTS = {
 
 
 def receive(link: socket.socket) -> Any:
-    """The next message on a link. Raises Gone at its end."""
+    """Return the next message on a link. Raises Gone if the link is closed."""
     decoder = pipe.Decoder()
     while True:
         for message in decoder.messages():
@@ -192,7 +195,7 @@ def receive(link: socket.socket) -> Any:
 
 
 def send(link: socket.socket, message: Any) -> None:
-    """Send one message, in whole."""
+    """Send one whole message."""
     link.setblocking(True)
     link.sendall(pipe.encode(message))
     link.setblocking(False)
@@ -206,7 +209,7 @@ def main() -> int:
         send(ends.pipe, pipe.Done(0, answer, "", ""))
         receive(ends.pipe)
     except (Gone, ConnectionError):
-        return 3  # as the parent wishes to see: it went first
+        return 3  # tells the test that the parent went first
     return 0
 
 

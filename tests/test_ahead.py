@@ -1,4 +1,4 @@
-"""Look-ups ahead of the handlers: what is found beside a dict is what the dict holds."""
+"""Look-ahead for handlers: a direct look-up in a dict's memory finds what the dict holds."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ AT_ONCE = 16
 
 
 def found_and_missed(data: dict[Any, Any], texts: Iterable[str]) -> tuple[int, int]:
-    """How many were found, each of them rightly, and how many of those that are there were not."""
+    """Check each value found. Return how many keys were found, and how many were missed."""
     found = missed = 0
     wanted = list(texts)
     for start in range(0, len(wanted), AT_ONCE):
@@ -37,7 +37,7 @@ def found_and_missed(data: dict[Any, Any], texts: Iterable[str]) -> tuple[int, i
 
 
 def test_the_layout_of_dicts_is_known_where_it_should_be() -> None:
-    """Else all the work there is in vain, and nothing else would tell."""
+    """Otherwise the look-ahead would silently do nothing."""
     is_known = (
         platform.python_implementation() == "CPython"
         and (3, 11) <= sys.version_info < (3, 15)
@@ -49,7 +49,7 @@ def test_the_layout_of_dicts_is_known_where_it_should_be() -> None:
 @pytest.mark.parametrize("size", [0, 1, 5, 40, 170, 1000, 43_000, 90_000])
 @pytest.mark.parametrize("other", ["", None, 7])
 def test_most_keys_are_found_in_dicts_of_every_size(size: int, other: object) -> None:
-    """One more key, which is no text, makes another kind of dict."""
+    """A single non-string key gives the dict a different layout."""
     data: dict[Any, Any] = {f"key:{number}": [number] for number in range(size)}
     data[other] = [other]
     found, missed = found_and_missed(data, [f"key:{number}" for number in range(2 * size)])
@@ -103,7 +103,7 @@ def test_only_a_few_plain_texts_can_be_asked_for() -> None:
 
 
 def test_a_finalizer_may_empty_the_dict_in_the_midst() -> None:
-    """Making the list of what was found may collect garbage, and that may run anything."""
+    """Building the result list may trigger garbage collection, which can run any code."""
     data: dict[str, Any] = {}
 
     class Rude:
@@ -128,7 +128,7 @@ def test_a_finalizer_may_empty_the_dict_in_the_midst() -> None:
 
 
 def test_hashes_small_and_large_answer_as_ever(tmp_path: Path) -> None:
-    """In one pipeline, so that what they want is looked up ahead."""
+    """The commands share one pipeline, so that their keys are looked up ahead."""
     rng = random.Random(5)
     hashes: dict[str, dict[str, str]] = {
         "small": {str(number): "old" for number in range(3)},

@@ -1,10 +1,9 @@
-"""Consensus, serving and the built-in handlers as they are shipped: compiled, and passing the tests
-that their sources pass.
+"""The compiled consensus, serving and built-in handlers pass the same tests as their sources.
 
-Not repeated is what puts other things in the place of its parts: the tests of the driver and of the
-log writer, whose parts are fakes, the simulator's deliberate bugs, and bounds that a test lowers,
-since they are compiled in. The long run repeats all else. Any other run repeats a third of the
-tests, and of one with many cases the first.
+Tests that replace parts of the product cannot be repeated, because those parts are compiled in.
+That excludes the driver's and the log writer's tests, which use fakes, the simulator's deliberate
+bugs, and tests that lower a limit. The long run repeats everything else. A normal run repeats a
+third of the tests, and only the first case of a parametrized test.
 """
 
 from __future__ import annotations
@@ -38,8 +37,8 @@ SOURCES: Final = sorted(
     }
     - {ROOT / "pyraft_fast" / "core" / "__init__.py"}
 )
-TYPED: Final = sorted((ROOT / "pyraft_fast").glob("*/**/*.pxd"))  # beside what Cython compiles
-REPLACED: Final = (  # bounds that they lower, or parts that they replace
+TYPED: Final = sorted((ROOT / "pyraft_fast").glob("*/**/*.pxd"))  # one per Cython module
+REPLACED: Final = (  # tests that lower limits or replace parts
     "tests/core/test_uncommitted.py::test_the_number_of_entries_is_bounded_too",
     "tests/worker/test_commands.py::test_values_past_the_bulk_limit_are_refused",
     "tests/worker/test_patterns.py::test_a_search_that_would_not_end_is_ended",
@@ -51,7 +50,7 @@ REPLACED: Final = (  # bounds that they lower, or parts that they replace
     "tests/worker/test_store.py::test_a_program_finds_no_due_keys_that_came_from_another_database",
     "tests/worker/test_store.py::test_keys_that_end_together_go_a_few_at_a_time",
 )
-REPEATED: Final = {  # what tests nodes as processes has them compiled anyway
+REPEATED: Final = {  # tests that start nodes as processes already run them compiled
     "core": ["tests/core"],
     "storage": [f"tests/storage/test_{name}.py" for name in ("wal", "wal_crash")],
     "consensus": [f"tests/consensus/test_{name}.py" for name in ("publish", "ticking")],
@@ -64,7 +63,7 @@ REPEATED: Final = {  # what tests nodes as processes has them compiled anyway
         ),
     ],
 }
-# One by one in the long run; for a sample it takes too long to start pytest each time.
+# The long run starts pytest once per part. For a sample, that would take too long.
 PARTS: Final = REPEATED if IS_LONG else {"all": list(chain(*REPEATED.values()))}
 SEEDS: Final = 40 if IS_LONG else 6
 
@@ -89,7 +88,7 @@ def test_nodes_run_what_is_compiled() -> None:
 def test_what_is_compiled_is_not_older_than_its_source() -> None:
     built = min(path.stat().st_mtime for path in (ROOT / "pyraft_fast").glob(f"_*__mypyc{SUFFIX}"))
     folders = {path.parent for path in SOURCES}
-    known = [path for folder in folders for path in folder.glob("*.py")]  # numbers are compiled in
+    known = [path for folder in folders for path in folder.glob("*.py")]  # constants are inlined
     known.append(ROOT / "pyraft_fast" / "limits.py")
     late = [path.name for path in known if path.stat().st_mtime > built]
     for path in TYPED:
@@ -108,8 +107,10 @@ def test_make_compiles_anew_after_a_change_of_any_of_them() -> None:
 
 @pytest.mark.parametrize("path", SOURCES, ids=lambda path: path.stem)
 def test_nothing_is_compiled_that_would_do_something_else(path: Path) -> None:
-    """What asyncio throws into a compiled coroutine may not arrive; and what was assigned in a
-    `try` has the type of that in its `finally`, even if it never came to it.
+    """Guards against two mypyc pitfalls.
+
+    An exception that asyncio throws into a compiled coroutine may not arrive. A variable assigned
+    in a `try` has the assigned type in the `finally`, even if the assignment never ran.
     """
     for node in ast.walk(ast.parse(path.read_text())):
         assert not isinstance(node, ast.AsyncFunctionDef | ast.Await), f"line {node.lineno}"
@@ -120,7 +121,7 @@ def test_nothing_is_compiled_that_would_do_something_else(path: Path) -> None:
 
 
 def test_mypyc_reads_what_compiled_modules_import() -> None:
-    """What it does not read has no types, and then the code is slower without a word."""
+    """Modules that mypyc does not read are untyped, which silently makes the code slower."""
     config = configparser.ConfigParser()
     config.read(ROOT / "ext" / "mypyc.ini")
     skipped = [name for name in config.sections() if config[name]["follow_imports"] == "skip"]
@@ -158,7 +159,7 @@ def test_it_passes_the_tests_of_its_sources(part: str) -> None:
 
 @pytest.mark.timeout(1300)
 def test_it_does_in_the_simulator_what_its_sources_do() -> None:
-    """Step for step, and every step is checked."""
+    """The runs match step for step, and every step is checked."""
     words = ("-m", "tests.simulator", "--first", "50000", "--seeds", str(SEEDS), "--jobs", "2")
     runs = [run(*words, **{tests.SHIPPED_SIZES: "1", tests.COMPILED: mode}) for mode in ("1", "")]
     for done in runs:
@@ -168,6 +169,6 @@ def test_it_does_in_the_simulator_what_its_sources_do() -> None:
 
 
 def without_seconds(text: str) -> str:
-    """What a soak says in the end but how long it took."""
+    """Return a soak's summary without its duration."""
     assert "; 0 failed" in text
     return re.sub(r"\d+ s; 0 failed", "", text)

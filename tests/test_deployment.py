@@ -1,4 +1,4 @@
-"""The systemd unit and the Compose file of examples/: what they start, and how it fits together."""
+"""The systemd unit and the Compose file in examples/ start nodes with consistent settings."""
 
 from __future__ import annotations
 

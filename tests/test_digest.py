@@ -1,4 +1,4 @@
-"""Value digests and the noting keyspace against their plain twin, and what must not count."""
+"""Value digests and the access-tracking keyspace: against their twin, and what they must ignore."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast.worker.types.sets import Members
 from tests.twins import digest_twin
 
-assert Store  # it names the worker's types to the digest
+assert Store  # importing it registers the worker's types with the digest
 LEAVES = (
     st.none() | st.booleans() | st.integers() | st.floats() | st.binary(max_size=40)
     | st.text(st.characters(exclude_categories=())) | st.integers(-(2**70), 2**70)
@@ -103,7 +103,7 @@ def test_what_a_snapshot_brings_back_has_the_same_digest() -> None:
 
 
 class Rude(dict[str, int]):
-    """A class of a user whose methods must not run."""
+    """A user's class whose methods must not run."""
 
     def __iter__(self) -> Any:
         raise AssertionError("run")
@@ -130,7 +130,7 @@ def test_a_value_that_contains_itself_ends() -> None:
 
 
 def test_a_finalizer_may_empty_what_is_looked_at() -> None:
-    """Up to Python 3.11 the iterator of a deque may be what makes the garbage collector run."""
+    """Up to Python 3.11, creating a deque's iterator can trigger garbage collection."""
 
     class Emptier:
         def __init__(self, victim: Any) -> None:
@@ -201,7 +201,7 @@ STEPS: dict[str, Callable[[dict[Any, Any], str, Random], Any]] = {
 
 
 class Told(dict[Any, Any]):
-    """The plain dict that tells a twin's book what is done to it."""
+    """A plain dict that reports each operation to the twin's book."""
 
     def __init__(self, book: digest_twin.Book) -> None:
         self.book = book
@@ -407,7 +407,7 @@ def test_a_noted_handler_is_logged_by_name_and_effect() -> None:
 
 
 def test_when_a_store_tidies_up_does_not_count() -> None:
-    """Each node rebuilds its heap of deadlines when that has grown, which is its own affair."""
+    """Each node decides on its own when to rebuild its grown heap of deadlines."""
 
     def refreshed(earlier: int) -> int:
         store = Store()
@@ -422,7 +422,7 @@ def test_when_a_store_tidies_up_does_not_count() -> None:
 
 
 def test_what_other_threads_look_at_does_not_count() -> None:
-    """A handler that writes a line to a file gives the interpreter away."""
+    """A handler that writes a line to a file releases the GIL."""
     store = Store()
     store.data.update(dict.fromkeys(range(5000), "x"), list=[1])
     digests = []

@@ -1,4 +1,4 @@
-"""The Dockerfile's steps, by reading them and by doing what its build stage does.
+"""Checks the Dockerfile by reading it and by repeating the steps of its build stage.
 
 No container engine is needed.
 """
@@ -57,9 +57,9 @@ def test_another_container_with_the_same_volume_is_the_same_node() -> None:
 
 
 def build_wheel(tree: Path, folder: Path) -> Path:
-    """Carry out the build stage: a wheel of the files of `tree` that it copies, and of no others.
+    """Repeat the build stage: build a wheel from only the files of `tree` that the stage copies.
 
-    tests/test_packaging.py builds all that it looks at in this way.
+    tests/test_packaging.py builds its wheels this way.
     """
     source, wheels = folder / "src", folder / "wheels"
     source.mkdir()
@@ -75,7 +75,7 @@ def build_wheel(tree: Path, folder: Path) -> Path:
     (command,) = re.findall(r"pip (wheel .*)", _run_steps())
     words = shlex.split(command.replace("/wheels", str(wheels)))
     quick = {**os.environ, "PYRAFT_FAST_OBJECTS": str(ROOT / "build" / "objects")}
-    # What a build needs is in this environment, which was itself built without that.
+    # This environment has the build requirements, and was itself built without isolation.
     build = [sys.executable, "-m", "pip", *words, "--no-deps", "--no-build-isolation", "-q"]
     subprocess.run(build, check=True, cwd=source, env=quick)
     (wheel,) = wheels.glob("pyraft_fast-*.whl")

@@ -15,7 +15,7 @@ PAGE = Path(__file__).resolve().parents[1] / "docs" / "security.md"
 
 
 def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext, host: str) -> None:
-    """In memory. Raises what is wrong with a certificate."""
+    """Do a TLS handshake in memory. Raises if a certificate is rejected."""
     ways = ssl.MemoryBIO(), ssl.MemoryBIO()
     called = server.wrap_bio(ways[0], ways[1], server_side=True)
     calling = client.wrap_bio(ways[1], ways[0], server_hostname=host)
@@ -24,7 +24,7 @@ def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext, host: str) -> No
             end.do_handshake()
         except ssl.SSLWantReadError:
             continue
-    assert calling.getpeercert() and called.getpeercert()  # raise where it is not done
+    assert calling.getpeercert() and called.getpeercert()  # these raise if it is incomplete
 
 
 def test_the_script_makes_certificates_that_are_accepted(tmp_path: Path) -> None:

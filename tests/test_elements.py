@@ -1,4 +1,4 @@
-"""Elements by place: whatever became of a dict, its keys are found by their hashes and ranks."""
+"""Elements by position: after any change to a dict, its keys are found by hash and by rank."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def walked(order: HashOrder, data: Data, count: int) -> list[Any]:
     while not is_over:
         read_all(order, data)
         page = order.page(data, start, count)
-        if page is None:  # it found out that all is to be read again
+        if page is None:  # the order must be rebuilt from scratch
             continue
         start, found = page
         assert len(found) >= count or not start
@@ -45,7 +45,7 @@ def walked(order: HashOrder, data: Data, count: int) -> list[Any]:
 
 
 def churn(dice: Random, data: Data) -> None:
-    """Some change, of the kinds that move places."""
+    """Make a random change that moves keys to other positions."""
     names = ["k", "ü", "\udc80", ""]
     kind = dice.randrange(9)
     if kind < 3:
@@ -111,7 +111,7 @@ def test_the_lowest_hashes_are_told_while_the_rest_is_read() -> None:
 
 
 def test_keys_are_kept_by_nobody() -> None:
-    """An order may outlive its dict; it has a few of the last keys at most."""
+    """An order may outlive its dict, and holds at most a few of the last keys."""
 
     class Key(str):
         gone = 0
@@ -158,7 +158,7 @@ def test_only_dicts_are_taken(wrong: Any) -> None:
 
 
 class Object:
-    """Its dict may share keys with those of others, and is laid out in another way."""
+    """Its dict may share keys with other instances, which gives it a different layout."""
 
     def __init__(self) -> None:
         self.one, self.two, self.three, self.four = 1, 2, 3, 4

@@ -1,4 +1,4 @@
-"""Items of a snapshot's chunk: texts that come together are read as carefully as all else."""
+"""Items of a snapshot chunk: runs of strings are read as carefully as other items."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pyraft_fast.errors import ProtocolError
 from pyraft_fast.limits import SNAPSHOT_CHUNK_BYTES
 from tests.samples import examples
 
-TEXT = 1  # the type code of which texts come together
+TEXT = 1  # the type code whose items are read in runs
 ITEMS = st.tuples(
     st.text(max_size=20) | st.binary(max_size=5),
     st.integers(0, 2),
@@ -26,7 +26,7 @@ ITEMS = st.tuples(
 
 
 def value_of(packed: Any) -> Any:
-    """What unpacking it comes to."""
+    """Return the result of unpacking `packed`."""
     try:
         return unpackb(packed)
     except (ProtocolError, TypeError) as error:
@@ -34,7 +34,7 @@ def value_of(packed: Any) -> Any:
 
 
 def state(items: Iterable[Any]) -> list[Any]:
-    """What a store would hold in the end, in its order, whatever the items look like."""
+    """Return what a store would end up holding, in order, however the items are grouped."""
     data: dict[str, Any] = {}
     for item in items:
         if isinstance(item, dict):

@@ -1,4 +1,4 @@
-"""Values to bytes and back, judged by the plain twin and by the msgpack library."""
+"""Encoding and decoding values, checked against the plain twin and the msgpack library."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ VALUES = st.recursive(
 
 
 class Shelf:
-    """A list-like class, known by its mark."""
+    """A list-like class, recognised by its marker attribute."""
 
     __raft_list__: ClassVar[bool] = True
 
@@ -202,7 +202,7 @@ def test_bad_bytes_are_refused_with_the_place(data: bytes, why: str) -> None:
 
 
 def test_claimed_sizes_make_nothing_large() -> None:
-    """32 arrays inside each other, each claiming as many items as bytes are left."""
+    """32 nested arrays, each claiming as many items as there are bytes left."""
     size = 1 << 20
     head = b"".join(b"\xdd" + (size + 5 * left).to_bytes(4, "big") for left in range(31, -1, -1))
     data = head + bytes(size)
@@ -349,7 +349,7 @@ def test_a_batch_has_a_bound_on_commands() -> None:
 
 def test_a_batch_has_a_bound_on_bytes() -> None:
     batch = Batch()
-    # array head, offset, and a text of five bytes' head
+    # the array header, the offset, and a string with a five-byte header
     batch.add(["x" * (RECORD_BYTES_MAX - HEADER_SIZE - 7 - 4)])
     with pytest.raises(CommandError, match=f"at most {RECORD_BYTES_MAX} bytes"):
         batch.add(["xxx"])
@@ -362,7 +362,7 @@ def test_a_batch_has_a_bound_on_bytes() -> None:
 
 
 class Meddler(Shelf):
-    """Runs something while it is encoded."""
+    """Runs a callback while it is being encoded."""
 
     def __init__(self, what: Any) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""Groups of records as a segment holds them, judged by the plain twin."""
+"""Groups of records as a segment stores them, checked against the plain twin."""
 
 from __future__ import annotations
 

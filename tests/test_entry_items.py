@@ -1,4 +1,4 @@
-"""Chunks of a snapshot's items, judged by the plain twin."""
+"""Chunks of a snapshot's items, checked against the plain twin."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ ODD = st.tuples(VALUES, st.integers(0, 9) | VALUES, VALUES, st.none() | VALUES)
 
 
 def agree(items: Iterable[Any], *bounds: int) -> Any:
-    """What both make of `items`: chunks, and the error that they end with."""
+    """Check that both encoders agree on `items`. Return the chunks and the final error."""
     got = outcome(taken, items, *bounds)
     assert got == outcome(items_twin.chunks, items, *bounds)
     return got
@@ -136,7 +136,7 @@ def test_a_value_nests_as_deep_as_in_the_log_whatever_lies_around_it() -> None:
         (("\ud800", 1, "", None), "item 0: a str with a lone surrogate cannot be put into"),
         ((("a", {1}), 1, "", None), "item 0, item 1: set cannot be put into the log"),
         (("k", 1, {1.5: 1}, None), "entry 0: a dict's key must be str, int or bytes, not float"),
-        (({1}, {1}, {2: {3}}, {1}), "entry 0: set cannot be put into the log"),  # the value's first
+        (({1}, {1}, {2: {3}}, {1}), "entry 0: set cannot be put into the log"),  # value fails first
     ],
 )
 def test_errors_name_the_key_and_the_place(item: Any, why: str) -> None:
@@ -153,7 +153,7 @@ def test_the_cause_is_kept() -> None:
 
 
 def test_the_largest_items() -> None:
-    around = len(items_twin.encode("k", 1, b"", None)) + 2 * 3  # bin heads of five bytes, not two
+    around = len(items_twin.encode("k", 1, b"", None)) + 2 * 3  # five-byte bin headers, not two
     largest = ITEM_BYTES_MAX - around
     tail = ("t", 1, "", None)
     chunks, error = agree([tail, ("k", 1, b"v" * largest, None), tail], SNAPSHOT_CHUNK_BYTES)
@@ -177,7 +177,7 @@ def test_the_longest_key_leaves_room_for_the_longest_value() -> None:
 
 
 def joined(chunks: list[tuple[int, bytes]]) -> list[Any]:
-    """The items again, whole."""
+    """Reassemble the items from their parts."""
     joiner, found = Joiner(), []
     for count, payload in chunks:
         items = unpackb(payload)
@@ -270,7 +270,7 @@ def test_nothing_of_a_long_value_is_kept() -> None:
 
 
 def test_memory_is_bounded_by_a_part_and_an_element() -> None:
-    """Not asked of the system: a part is made of so many elements, and no more were looked at."""
+    """Counts elements instead of measuring memory: no more are visited than one part holds."""
     seen: list[int] = []
 
     class Looked:
@@ -305,7 +305,7 @@ def test_what_the_iterable_raises_comes_through() -> None:
 
 
 def test_a_stop_inside_an_item_is_not_the_end() -> None:
-    """Or half a snapshot would pass for a whole one."""
+    """Otherwise half a snapshot would pass for a whole one."""
 
     class Odd:
         __raft_list__ = True
@@ -371,7 +371,7 @@ def test_nothing_is_kept() -> None:
     assert (sys.getrefcount(key), sys.getrefcount(value)) == before
 
 
-# Items that lie in dicts
+# Items stored in dicts
 
 KEYS = st.text(max_size=5) | st.integers(-3, 3) | st.binary(max_size=2)
 SMALL = st.text() | st.integers() | st.lists(st.text(), max_size=2) | st.just(b"cannot")
@@ -419,7 +419,7 @@ def test_texts_are_frozen_once() -> None:
 
 
 class Text(str):
-    """Not a plain one."""
+    """A subclass of str."""
 
 
 def test_dicts_that_change_are_noticed() -> None:
@@ -456,14 +456,14 @@ def test_nothing_of_dicts_is_kept() -> None:
 
 
 def test_an_entry_that_goes_while_it_is_frozen_is_encoded_as_it_was() -> None:
-    """Its key and value are held: the memory of others must not come in their place."""
+    """The encoder holds its key and value, so that their memory is not reused."""
     data: dict[Any, Any] = {}
     held: list[str] = []
 
     def freeze(key: Any, value: Any) -> tuple[int, Any]:
         plain = list(value)
         data.clear()
-        data["other"] = "x"  # as many as before
+        data["other"] = "x"  # keeps the size unchanged
         held.extend(f"{number}-" + "q" * 30 for number in range(1000))
         return 2, plain
 

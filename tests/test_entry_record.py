@@ -1,4 +1,4 @@
-"""Sealed records: header, checksum, commands, and the walk over many of them."""
+"""Sealed records: the header, the checksum, the commands, and iterating over many records."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A value that is unpacked in steps is the one that is unpacked at once, and so are errors."""
+"""Unpacking a value in steps gives the same value, or the same error, as unpacking it at once."""
 
 from __future__ import annotations
 

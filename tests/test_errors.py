@@ -1,4 +1,4 @@
-"""Errors as values: false for who asks `if`, each caller's own, and true again once raised."""
+"""Errors as values: falsy in an `if`, separate for each caller, and truthy again once raised."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from pyraft_fast.protocol.resp import resp_decoding
 
 
 class Refused(RaftException):
-    """A program's own, whose arguments are not its text."""
+    """A program's own error, whose arguments differ from its message."""
 
     def __init__(self, name: str, by: str) -> None:
         super().__init__(f"{name} is held by {by}")
@@ -47,7 +47,7 @@ def test_an_error_that_a_program_makes_is_true_as_any() -> None:
 
 
 def test_a_value_that_is_raised_is_no_value_any_more() -> None:
-    """Thread pools ask `if error` before they raise what their function raised."""
+    """Thread pools test `if error` before they re-raise their function's exception."""
     value = own(ClusterDown("no leader"), is_value=True)
 
     def give_up() -> None:

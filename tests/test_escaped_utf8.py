@@ -1,4 +1,4 @@
-"""Bytes that are no text, as words, against Python's own codec: the same str, as small."""
+"""Words that are not valid UTF-8 decode as with Python's codec: the same str, just as compact."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ def test_patterns_agree_with_the_twin(seed: int) -> None:
 
 
 def test_a_star_gives_back_only_what_a_later_one_does_not_take() -> None:
-    """Twenty stars on a word that does not fit, without any spare looks."""
+    """Twenty stars against a word that does not match, with no spare work budget."""
     glob = Glob(b"a*" * 20 + b"b", 0)
     assert not glob.fits(WORD)
     assert glob.fits(WORD + "b")

@@ -36,12 +36,12 @@ def test_all_bounds_are_positive_numbers() -> None:
 
 def test_bounds_that_contain_each_other() -> None:
     assert limits.BULK_BYTES_MAX <= limits.COMMAND_BYTES_MAX < limits.RECORD_BYTES_MAX
-    # a reply fits, whatever lies in front of it without being too much to go on
+    # a reply always fits after output that is too small to pause the connection
     assert limits.REPLY_BYTES_MAX + 2 * limits.OUTPUT_BYTES_PAUSE <= limits.OUTPUT_BYTES_MAX
     assert limits.BULK_BYTES_MAX < limits.REPLY_BYTES_MAX
     # a batch below the soft bound always has room for one more command
     assert limits.BATCH_BYTES_SOFT + limits.COMMAND_BYTES_MAX < limits.RECORD_BYTES_MAX
     assert limits.RECORD_BYTES_MAX < limits.PIPE_FRAME_BYTES_MAX
     assert limits.RECORD_BYTES_MAX < limits.PEER_FRAME_BYTES_MAX <= limits.PEER_QUEUE_BYTES_MAX
-    # all that a node may have under way to a leader fits into the queue of one link
+    # everything that a node may have in flight to a leader fits into one link's queue
     assert limits.PENDING_BYTES_MAX + limits.BATCH_BYTES_SOFT < limits.PEER_QUEUE_BYTES_MAX

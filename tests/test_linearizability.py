@@ -1,4 +1,4 @@
-"""The judge of recorded histories is judged itself: what it must accept, and what it must not."""
+"""Tests the linearizability checker itself: the histories that it must accept and reject."""
 
 from __future__ import annotations
 
@@ -175,7 +175,7 @@ def test_the_shortest_beginning_without_an_order_is_shown() -> None:
 
 
 def by_trying_all(operations: Sequence[Operation]) -> bool:
-    """The definition itself: some order of all answered and some unknown operations."""
+    """Apply the definition: try every order of all answered and some unknown operations."""
     sure = [op for op in operations if op.outcome is Outcome.OK]
     maybe = [op for op in operations if op.outcome is Outcome.UNKNOWN and op.kind != "get"]
     for count in range(len(maybe) + 1):

@@ -1,4 +1,4 @@
-"""The binding to Lua: values both ways, and what happens at its bounds."""
+"""The Lua binding: converting values in both directions, and what happens at its limits."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ return run
 
 
 class Journal:
-    """Answers every command with the same."""
+    """Gives the same reply to every command."""
 
     def __init__(self, reply: Any = None) -> None:
         self.reply = reply

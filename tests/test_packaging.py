@@ -1,7 +1,7 @@
-"""Both parcels, built from a copy of the tree and opened: what is in, what is not, and it runs.
+"""Builds the sdist and the wheel from a copy of the tree, checks their contents, and runs them.
 
-Nothing is compiled for it: setup.py keeps what the environment of the tests was built with, and
-finds it by all its sources. Were one missing in a parcel, it would not, and the build would say so.
+Nothing is compiled here. setup.py caches the build of the test environment, keyed by all its
+sources. If a package lacked one of them, the cache would miss, and the build would say so.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ EXTENSIONS = [path.stem for path in (ROOT / "ext").glob("*.pyx")]
 
 @pytest.fixture(scope="module")
 def parcels(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Path]:
-    """The sdist made of the tracked files, and the wheel that the Dockerfile makes of it."""
+    """The sdist of the tracked files, and the wheel that the Dockerfile builds from it."""
     work = tmp_path_factory.mktemp("parcels")
     source = work / "source"
     tracked = subprocess.run(

@@ -1,4 +1,4 @@
-"""The writing thread: what it wrote is there, and what failed is told."""
+"""The log writer's thread: its writes reach the file, and its failures are reported."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ def test_a_full_disk_is_told(bench: Bench) -> None:
 
 
 def test_a_write_that_only_fits_in_part_is_an_error(tmp_path: Path) -> None:
-    """Past a limit of the process the first write is short, and the rest fails."""
+    """At the process's file size limit, the first write is short and the rest fails."""
     program = f"""
 import os, resource, select, signal
 from pyraft_fast._pen import Pen
@@ -148,7 +148,7 @@ for synced in (True, False):
 
 
 def test_where_a_write_cannot_be_synced_by_itself_the_file_is(bench: Bench) -> None:
-    """This file knows no RWF_DSYNC: it is written all the same, and then fdatasync is refused."""
+    """This file does not support RWF_DSYNC. The write succeeds, and then fdatasync fails."""
     path = Path("/proc/self/oom_score_adj")
     before = path.read_text().encode()
     odd = os.open(path, os.O_WRONLY)

@@ -1,4 +1,4 @@
-"""Writes past the page cache: the file is as if they had gone through it."""
+"""Writes that bypass the page cache leave the same file as buffered writes."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ FILE_BYTES = 1 << 20
 
 
 class Log(Bench):
-    """A pen, and a file of zeros that is written from its beginning on."""
+    """A pen, and a zero-filled file that is written from the start."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__(folder, blank_behind=True)
@@ -34,7 +34,7 @@ class Log(Bench):
         self.begin()
 
     def begin(self, size_bytes: int = FILE_BYTES) -> None:
-        """Go on in a new file, under the same descriptor."""
+        """Continue in a new file, under the same descriptor."""
         self.files += 1
         self.path = self.folder / str(self.files)
         made = os.open(self.path, os.O_RDWR | os.O_CREAT, 0o600)
@@ -58,7 +58,7 @@ class Log(Bench):
         self.written += data
 
     def append_through_cache(self, data: bytes) -> None:
-        """What the helper does."""
+        """Append with a buffered write, as the helper thread does."""
         os.pwrite(self.fd, data, len(self.written))
         self.written += data
 
@@ -75,7 +75,7 @@ def log(tmp_path: Path) -> Iterator[Log]:
 
 
 def passes_the_cache(folder: Path) -> bool:
-    """Does the kernel say so of files here? (STATX_DIOALIGN, Linux 6.1)"""
+    """Return whether the kernel reports direct I/O for files here (STATX_DIOALIGN, Linux 6.1)."""
     found = (ctypes.c_uint32 * 64)()
     statx = getattr(ctypes.CDLL(None), "statx", None)
     if statx is None or statx(AT_FDCWD, os.fsencode(folder / "1"), 0, STATX_DIOALIGN, found) != 0:
@@ -136,7 +136,7 @@ def test_synced_writes_bypass_the_page_cache(log: Log, tmp_path: Path) -> None:
 
 
 def test_the_kernel_need_not_note_the_exact_time_of_each_write(log: Log) -> None:
-    """Nobody asks for it, so writes within a tick of its clock can leave the inode as it is."""
+    """Nothing reads the time, so writes within one clock tick can leave the inode unchanged."""
     until = time.monotonic() + 30
     while True:
         tick = time.clock_gettime_ns(CLOCK_REALTIME_COARSE)
@@ -166,7 +166,7 @@ def test_stop_finishes_what_was_sent(tmp_path: Path) -> None:
 
 
 def test_a_write_that_fails_on_its_way_is_told(tmp_path: Path) -> None:
-    """Past a limit of the process: by the thread, by the caller, and what follows is well."""
+    """Both the thread and the caller hit the file size limit, and later writes still work."""
     program = f"""
 import os, resource, select, signal
 from pyraft_fast._pen import Pen

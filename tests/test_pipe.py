@@ -1,4 +1,4 @@
-"""Messages between the two processes: whole, byte by byte, with a tail; and what is refused."""
+"""Messages between the two processes: whole, byte by byte, with a tail, and malformed."""
 
 from __future__ import annotations
 

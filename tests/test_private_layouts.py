@@ -1,4 +1,4 @@
-"""CPython's private structures are used only if they pass a test, and all works without them."""
+"""CPython's private structures are used only if they pass a test, and are never required."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sorted lists by score against their plain twin, their bounds, and what they do without memory."""
+"""Lists sorted by score: against their plain twin, at their limits, and out of memory."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ENTRIES = st.tuples(st.sampled_from(TAILS), st.sampled_from(SCORES) | st.floats(
 
 
 def many(count: int) -> list[tuple[str, float]]:
-    """Members that nobody else refers to, their scores in steps of one."""
+    """Return members that have no other references, with consecutive scores."""
     return [(f"member:{number:06d}", float(number)) for number in range(count)]
 
 
@@ -59,7 +59,7 @@ def test_zeros_are_alike_and_keep_their_sign() -> None:
 
 
 def test_members_sort_by_their_bytes_and_come_back_as_words() -> None:
-    words = ["\U0001f600", "\uffee", "\udcff", "é", "z", ""]  # the last by UTF-16 is not so here
+    words = ["\U0001f600", "\uffee", "\udcff", "é", "z", ""]  # UTF-16 would sort these differently
     ranks = Ranks((word, 1) for word in words)
     order = sorted(words, key=ranks_twin.raw)
     assert ranks.members(0, 9) == order
@@ -162,7 +162,7 @@ def test_a_run_gives_back_what_it_no_longer_needs() -> None:
 
 
 def test_what_is_left_at_the_end_joins_a_small_neighbour() -> None:
-    """The run before takes it in, and then is the last."""
+    """The previous run absorbs it and becomes the last."""
     for first in (1, 30, 60):
         for left in (1, 20, 64):
             ranks, pairs = Ranks(many(600)), many(600)
@@ -182,7 +182,7 @@ def test_small_lists_are_small() -> None:
 
 
 def test_members_are_let_go() -> None:
-    """One reference while an entry is there, none after it went on whichever way."""
+    """An entry holds one reference, and releases it however it is removed."""
     members = [member for member, _ in many(2000)]
     before = [sys.getrefcount(member) for member in members]
 
@@ -282,7 +282,7 @@ CHANGES: dict[str, tuple[int, Callable[[Any], Any]]] = {
 
 
 def starved(change: Callable[[Any], Any], value: Any, start: int, stop: int) -> bool:
-    """Make a change while allocations fail, from the one numbered `start` on; True if it did."""
+    """Make a change while allocations fail from number `start` on. Return True if it succeeded."""
     testcapi = pytest.importorskip("_testcapi")
     # The hook affects the whole process. Keep other threads and finalizers from running under it.
     restore, interval = testcapi.remove_mem_hooks, sys.getswitchinterval()
@@ -353,7 +353,7 @@ def test_a_finalizer_in_the_middle_of_a_change_may_look_but_not_change(name: str
     gc.disable()
     try:
         gc.set_threshold(1)
-        spares = [([], (number, number)) for number in range(9000)]  # none are left to reuse
+        spares = [([], (number, number)) for number in range(9000)]  # exhausts the free lists
         Ghost()
         gc.enable()
         change(ranks)

@@ -43,7 +43,7 @@ class Text(str):
 
 
 class Shelf:
-    """A list-like class, known by its mark."""
+    """A list-like class, recognised by its marker attribute."""
 
     __raft_list__: ClassVar[bool] = True
 
@@ -81,7 +81,7 @@ class Members(Set[Any]):
 
 
 class Monitor:
-    """An object of pyraft's kind."""
+    """A pyraft-style object."""
 
     json = ""
 
@@ -287,7 +287,7 @@ def test_what_fails_half_way_leaves_an_error_and_nothing_else(value: Any) -> Non
 
 
 class Meddler(UserList[Any]):
-    """Its elements appear while somebody else is changed."""
+    """Changes another object while it yields its elements."""
 
     def __init__(self, change: Any) -> None:
         super().__init__([1])
@@ -343,7 +343,7 @@ def test_interrupts_are_not_swallowed() -> None:
 
 
 def test_nothing_is_kept() -> None:
-    """Neither values nor words gain references that stay."""
+    """Encoding leaks no references to values or words."""
     word, value = "some word of a command", ["element", 1.5, {"k": Status("v")}]
     watched = [word, value, value[0], None, True]
 

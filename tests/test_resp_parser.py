@@ -1,4 +1,4 @@
-"""Requests and replies read from bytes: cut anywhere, bounded, with the errors of redis-server."""
+"""Parsing requests and replies: split anywhere, within limits, and with redis-server's errors."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ BROKEN: list[tuple[bytes, str]] = [
     (b"*1\n$4\nPING\n\r\n", "invalid multibulk length"),
 ]
 
-# Where this parser is stricter than redis-server: a length that is a lie is found out at once.
+# This parser is stricter than redis-server here: it rejects a wrong length at once.
 STRICTER: list[tuple[bytes, str]] = [
     (b"*1\rx$4\r\nPING\r\n", "invalid multibulk length"),
     (b"*1\r\n$4\rxPING\r\n", "invalid bulk length"),
@@ -90,7 +90,7 @@ STRICTER: list[tuple[bytes, str]] = [
 
 
 def pieces_of(data: bytes) -> list[list[bytes]]:
-    """The same bytes whole, one by one, and in two at every place (or some places)."""
+    """Split `data` in several ways: whole, byte by byte, and in two at all (or some) offsets."""
     places = range(1, len(data)) if len(data) < 200 else range(1, len(data), len(data) // 50)
     ways = [[data], *([data[:at], data[at:]] for at in places)]
     if len(data) < 1000:
@@ -216,7 +216,7 @@ def test_memory_for_a_large_word_is_given_back() -> None:
 
 
 def test_reads_land_in_the_parser() -> None:
-    """asyncio.BufferedProtocol's turn: get_buffer, fill, buffer_updated."""
+    """The sequence of asyncio.BufferedProtocol: get_buffer, fill, buffer_updated."""
     parser = Parser()
     stream = b"".join(encode_command(["SET", f"key{i}", "v" * (i * 37 % 9000)]) for i in range(300))
     dice, at, words = Random(1), 0, []
@@ -280,7 +280,7 @@ def test_feed_takes_anything_with_the_buffer_protocol() -> None:
 
 
 def test_the_same_name_is_the_same_object() -> None:
-    """A word that knows its hash makes the lookup of its handler cheaper."""
+    """A word with a cached hash makes the lookup of its handler cheaper."""
     parser = Parser()
     parser.feed(b"*1\r\n$12\r\nsome.command\r\nsome.command\r\n")
     (first,), (second,) = parser.take()

@@ -166,7 +166,7 @@ def test_the_sockets_own_time_out_ends_the_connection(pair: Pair) -> None:
 
 
 class LineIo(base_io):
-    """A protocol of one's own: lines of text."""
+    """A custom protocol: lines of text."""
 
     calls = 0
 
@@ -262,7 +262,7 @@ def test_the_proxy_says_when_it_cannot_reach_the_server() -> None:
     shown: list[str] = []
 
     async def scenario() -> bytes:
-        with socket.socket() as closed:  # bound, and nobody listens
+        with socket.socket() as closed:  # bound, but not listening
             closed.bind(("127.0.0.1", 0))
             nowhere = f"127.0.0.1:{closed.getsockname()[1]}"
             between = await proxy.start_proxy(nowhere, ":0", shown.append)

@@ -1,4 +1,4 @@
-"""The parser held against a real redis-server: the same words, the same error texts."""
+"""The parser against a real redis-server: the same words and the same error messages."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def redis_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
 
 
 def asked(port: int, data: bytes) -> Any:
-    """The first reply of redis-server; bulk strings as the parser makes words."""
+    """Return redis-server's first reply, with bulk strings decoded like the parser's words."""
     replies = ReplyParser(text=True)
     with socket.create_connection(("127.0.0.1", port), timeout=20) as sock:
         sock.sendall(data)

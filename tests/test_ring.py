@@ -1,4 +1,4 @@
-"""The ring in one process: frames, room, wake-ups, views, and what it does not believe."""
+"""The ring within one process: frames, free space, wake-ups, views, and corrupt contents."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def test_many_rounds_wrap_around_the_end(ends: tuple[Any, Any]) -> None:
 
 @pytest.mark.parametrize("length", [1, 7, 8, 9, *range(QUARTER - 17, QUARTER + 2), SIZE, 5 * SIZE])
 def test_every_length_passes_at_every_place(length: int, ends: tuple[Any, Any]) -> None:
-    """Lengths around the border between whole frames and fragments, from shifted beginnings."""
+    """Lengths near the boundary between whole frames and fragments, at various start offsets."""
     writer, reader = ends
     for shift in (1, 1000, 1016, 2000, SIZE - 3000):
         ahead, record = content(0, min(shift, 1000)), content(1, length)
@@ -100,7 +100,7 @@ def test_a_full_ring_says_no_and_asks_for_a_wake_up(ends: tuple[Any, Any]) -> No
     assert writer.publish(record)
     assert not reader.release()  # nothing taken since
     assert taken(reader) == [record] * 3
-    assert not reader.release()  # nobody waits any more
+    assert not reader.release()  # the writer is no longer waiting
 
 
 def test_a_record_larger_than_the_ring_comes_in_parts(ends: tuple[Any, Any]) -> None:
@@ -295,7 +295,7 @@ def test_a_forked_process_cannot_use_the_ring(product: tuple[Ring, Ring]) -> Non
     assert taken(reader) == [b"x"]
 
 
-# What it does not believe
+# Corrupt contents
 
 
 @pytest.mark.parametrize("size", [0, 1, SIZE - 1, SIZE + 8, 3 * SIZE, 2**32, -SIZE])
@@ -411,18 +411,18 @@ def test_the_newest_notice_is_seen_by_the_reader(ends: tuple[Any, Any]) -> None:
     for words in ((1, 2, 3), (2**64 - 1, 0, 7)):
         writer.post(*words)
         assert reader.posted() == words
-        assert reader.posted() == words  # looking takes nothing away
+        assert reader.posted() == words  # reading does not consume it
 
 
 def test_a_notice_that_is_being_written_is_not_seen(product: tuple[Ring, Ring]) -> None:
-    """As when its writer died in the middle."""
+    """This happens if the writer dies in the middle."""
     writer, reader = product
     writer.post(1, 2, 3)
     overwrite(reader, TURN, "<Q", 3)
     assert reader.posted() is None
 
 
-# The pipe beside it
+# The accompanying pipe
 
 
 def test_the_reader_knows_how_much_of_the_pipe_was_read(ends: tuple[Any, Any]) -> None:

@@ -1,7 +1,7 @@
-"""Two real processes on one ring: nothing lost, nothing changed, nobody sleeps through a record.
+"""Two real processes on one ring: no record is lost or changed, and no wake-up is missed.
 
-The stream is decided by a seed, so the reading side knows every byte that must come. Waiting is
-always for a bell or the end of the pipe; a lost wake-up shows as TimeoutError.
+A seed determines the stream, so the reader knows every byte to expect. Each side waits only for a
+bell or the end of the pipe, so a lost wake-up shows as TimeoutError.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ MODULE = "tests.ring_player"
 @contextmanager
 def child_with(ring_bytes: int, **wish: object) -> Iterator[Child]:
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        lock_fd = listener.fileno()  # any descriptor does
+        lock_fd = listener.fileno()  # any descriptor will do
         child = start_child(listener.fileno(), lock_fd, ring_bytes=ring_bytes, module=MODULE)
     try:
         send(child.pipe, pipe.Start(dict(wish)))
@@ -103,7 +103,7 @@ def test_both_sides_sleep_often_and_always_wake() -> None:
 
 
 def test_records_that_come_just_as_the_reader_falls_asleep() -> None:
-    """Each record is published the moment the reader gave its room back: next it goes to sleep."""
+    """Each record is published just after the reader frees its space, as it is about to sleep."""
     count = 20_000
     with child_with(4096, part="read", count=count) as child:
         for number in range(count):
@@ -119,7 +119,7 @@ def test_records_that_come_just_as_the_reader_falls_asleep() -> None:
 
 
 def test_a_notice_is_seen_whole_or_not_at_all() -> None:
-    """Looked at all the time while another process changes it all the time."""
+    """One process reads the notice continuously while another keeps changing it."""
     newest = changes = 0
     with child_with(4096, part="post") as child:
         while changes < 5_000:

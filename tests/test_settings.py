@@ -108,7 +108,7 @@ def test_every_setting_is_tried_here() -> None:
 
 
 def parse(name: str, text: str) -> argparse.Namespace:
-    """What the command line makes of one flag."""
+    """Parse one flag as the command line does."""
     parser = argparse.ArgumentParser()
     raft.add_default_flags(parser)
     return parser.parse_args(["-a", "127.0.0.1:5010", SETTINGS[name].flag, text])
@@ -148,7 +148,7 @@ def test_a_bad_value_is_refused_in_the_same_words_everywhere(
     assert ended.value.code == 2
     assert capsys.readouterr().err.endswith(f"argument {SETTINGS[name].flag}: {reason}\n")
     config = SETTINGS[name].config
-    if config and name != "password":  # which may be set to what it is
+    if config and name != "password":  # which may be set to its current value
         with pytest.raises(CommandError) as told:
             change_settings(Settings(*HERE), {config: text})
         assert str(told.value).endswith(f"argument '{config}') - {reason}")

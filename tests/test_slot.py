@@ -38,7 +38,7 @@ def write_word(slot: Slot, at: int, value: int, size: int = 8) -> None:
 
 def test_who_takes_finds_all_that_was_added(ends: tuple[Slot, Slot]) -> None:
     giver, taker = ends
-    assert giver.put(3, 7, 1, b"one ") == ADDED_TELL  # nobody has looked yet
+    assert giver.put(3, 7, 1, b"one ") == ADDED_TELL  # the taker has not looked yet
     assert giver.add(2, b"two three ") == ADDED
     assert giver.add(0, b"") == ADDED
     assert taker.take() == (3, 7, 3, b"one two three ")
@@ -144,7 +144,7 @@ def test_only_a_slot_can_be_attached(length: int, sealed: bool) -> None:
 
 
 def give(slot: Slot, pipe: int, commands: int) -> None:
-    """In a process of its own: numbers in order, in batches of their own number."""
+    """Run in a separate process: put consecutive numbers into numbered batches."""
     dice = random.Random(5)
     batch = sent = 0
     while sent < commands:

@@ -1,4 +1,4 @@
-"""Starting the child: what it gets, what it can import, how it ends, and that nothing is left."""
+"""Spawning the child: what it inherits, what it can import, how it ends, and its cleanup."""
 
 from __future__ import annotations
 
@@ -66,13 +66,13 @@ def open_fds() -> list[int]:
     for name in os.listdir("/proc/self/fd"):
         try:
             os.fstat(int(name))
-        except OSError:  # the folder's own
+        except OSError:  # the descriptor used for the listing
             continue
         found.append(int(name))
     return found
 
 
-# What it gets
+# What it inherits
 
 
 def test_the_child_gets_its_seven_descriptors_and_no_other(
@@ -100,14 +100,14 @@ def test_the_child_is_ours_in_a_session_of_its_own(listener: socket.socket, lock
 
 def test_the_command_line_names_what_runs(listener: socket.socket, lock: int) -> None:
     with started(listener, lock, "report") as child:
-        receive(child.pipe)  # before, the system may still be setting the process up
+        receive(child.pipe)  # until then, the kernel may still be setting the process up
         line = Path(f"/proc/{child.pid}/cmdline").read_bytes().split(b"\0")
         assert MODULE.encode() in line
         assert line[0] == os.fsencode(sys.executable)
 
 
 def test_descriptors_in_the_place_of_standard_streams_are_passed(tmp_path: Path) -> None:
-    """A program without standard streams gets their numbers for its sockets."""
+    """In a program without standard streams, sockets get descriptors 0 to 2."""
     program = tmp_path / "daemon.py"
     program.write_text(
         "import os, socket, sys\n"
@@ -163,7 +163,7 @@ def test_the_child_loads_the_codecs_and_no_users_side(listener: socket.socket, l
 
 
 def test_a_package_imported_from_a_copied_tree_is_the_childs_too(tmp_path: Path) -> None:
-    """The user's program runs elsewhere, and found the package by its own means."""
+    """The user's program runs in another folder, and finds the package on its own."""
     tree, elsewhere = tmp_path / "tree", tmp_path / "else where"
     shutil.copytree(
         ROOT / "pyraft_fast", tree / "pyraft_fast", ignore=shutil.ignore_patterns("__pycache__")
@@ -274,7 +274,7 @@ def test_this_side_sees_the_end_of_the_pipe(listener: socket.socket, lock: int) 
 
 
 def test_the_child_ends_when_its_parent_is_killed(tmp_path: Path, listener: socket.socket) -> None:
-    """The child holds the lock descriptor too: here a pipe that ends when both are gone."""
+    """The child holds the lock descriptor too. Here it is a pipe, which closes when both exit."""
     program = tmp_path / "parent.py"
     program.write_text(
         "import os, signal, sys\n"

@@ -1,7 +1,7 @@
-"""Every name a user of pyraft may have in a program, where it is looked for.
+"""Every name that a pyraft program may use exists where the program expects it.
 
-A program changes its imports from `pyraft` to `pyraft_fast`; whatever it names then must be there,
-with the same argument names. This file is the list.
+A program changes its imports from `pyraft` to `pyraft_fast`. Everything that it names must then
+exist, with the same argument names. This file is the list.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ NAMES = {
     "run_raft": "",
 }
 
-# Callable, the arguments it takes by these names (`*` for any number)
+# Each callable, and the names of its arguments (`*` for any number)
 ARGUMENTS = {
     "raft.RaftNode": "nid addr ensemble peer worker overwrite_peer",
     "raft.RaftNode.start": "self",
@@ -131,7 +131,7 @@ NODE_ATTRIBUTES = (
 WORKER_ATTRIBUTES = "handler addr ip port worker_offset p shutdown_flag"
 FUTURE_ATTRIBUTES = "cmd worker_offset value"
 
-# pyraft's commands: words of the log or not, and how few words may follow the name
+# pyraft's commands: whether each is logged, and its minimum number of arguments
 PYRAFT_COMMANDS = {
     "info": (False, 0), "shutdown": (False, 0), "add_node": (False, 2), "del_node": (False, 1),
     "checkpoint": (False, 0), "getdump": (False, 0), "getlog": (False, 0),
@@ -144,7 +144,7 @@ PYRAFT_COMMANDS = {
     "tget": (False, 1), "tset": (True, 2), "tls": (False, 0), "tmk": (True, 1), "trm": (True, 1),
 }  # fmt: skip
 
-# What Redis tools and clients expect besides
+# Further commands that Redis tools and clients expect
 REDIS_COMMANDS = (
     "ping echo exists ttl pttl persist incr decr incrby decrby incrbyfloat append mget mset msetnx "
     "setex psetex setnx getset getdel getex strlen type keys scan rename renamenx dbsize flushall "
@@ -183,7 +183,7 @@ def node() -> RaftNode:
 
 
 def test_a_node_has_few_attributes(node: RaftNode) -> None:
-    """Python finds those of an object with 30 slowly, and each handler asks for some."""
+    """Python looks up attributes slowly once an object has 30, and every handler uses some."""
     assert len(vars(node)) < 30
 
 

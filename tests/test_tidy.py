@@ -1,6 +1,6 @@
-"""Limits on shape, so that code stays readable: lengths of functions and lines, and habits.
+"""Limits that keep the code readable: function length, line length and coding habits.
 
-How long a file is, is left to judgement: as many lines as its one idea needs.
+File length is left to judgement: a file is as long as its one idea needs.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def public_definitions(path: Path) -> list[ast.FunctionDef | ast.AsyncFunctionDe
 
 
 def is_overload(node: ast.AST) -> bool:
-    """Whether it only says types of the definition that follows."""
+    """Return whether this is an overload, which only gives types for the definition after it."""
     return any(ast.unparse(one) == "overload" for one in getattr(node, "decorator_list", ()))
 
 
@@ -75,7 +75,7 @@ def test_public_functions_and_classes_say_what_they_mean(path: Path) -> None:
 
 
 def is_record(decorator: ast.expr) -> bool:
-    """Whether it is the record of a command, which has its syntax and a summary."""
+    """Return whether this is a command's record, which carries its syntax and a summary."""
     return ast.unparse(decorator).startswith("COMMANDS.")
 
 
@@ -98,7 +98,7 @@ def test_no_module_is_an_orphan() -> None:
 
 
 def test_everything_said_about_the_project_speaks_of_the_project() -> None:
-    """No machine's paths and no registry's host in what is shipped."""
+    """Shipped files contain no machine-specific paths and no registry hosts."""
     banned = re.compile(r"/(?:work|root|home)/[a-z]|pypi\.org/simple|/opt/")
     for path in [*PYTHON, *CYTHON, *ROOT.glob("*.md"), ROOT / "Makefile", ROOT / "Dockerfile"]:
         found = banned.search(path.read_text())

@@ -1,6 +1,5 @@
-"""The serving loop's work per command: single rules, and random scripts that what is compiled must
-play as its sources do.
-"""
+"""The serving loop's work per command: single rules, and random scripts on which the compiled code
+must match its sources."""
 
 from __future__ import annotations
 
@@ -35,7 +34,7 @@ def lower(patch: pytest.MonkeyPatch, low: dict[str, int]) -> None:
 
 
 def play(seed: int) -> str:
-    """A digest of all that may be noticed of one script."""
+    """Return a digest of everything observable in one script."""
     dice = random.Random(f"turn {seed}")
     password = dice.choice([None, None, "secret"])
     seen = hashlib.sha256()
@@ -75,7 +74,7 @@ def test_a_long_pipeline_is_taken_in_pieces() -> None:
         world.confirm(0, False)
         world.settle()
         world.come(0, b"", [60_000] * 5)
-    assert world.slots[0].answered == 3750  # what goes at once is not counted
+    assert world.slots[0].answered == 3750  # immediate replies are not counted
     assert not world.slots[0].waiting
 
 
@@ -83,7 +82,7 @@ def test_a_long_pipeline_is_taken_in_pieces() -> None:
 
 
 def logged(world: World, **values: Any) -> None:
-    """Commands that answer with their value or raise it; `world.log` says who ran, and where."""
+    """Add commands that return or raise their value. `world.log` records which ran, and where."""
 
     def function(node: Any, words: list[str]) -> Any:
         world.log.append((*words, world.applier.position))
@@ -147,7 +146,7 @@ def test_answers_go_to_who_sent_the_command() -> None:
 
 
 def test_a_ride_out_of_memory_fails_alone() -> None:
-    """As any read: it has changed nothing, and other nodes do not run it."""
+    """Like any read, it has changed nothing, and other nodes do not run it."""
     world = World()
     logged(world, a="A", m=MemoryError())
     world.rows["m"].read, world.rows["m"].write = True, False
@@ -207,7 +206,7 @@ def test_reads_are_taken_while_there_is_no_room_for_writes() -> None:
     world = World()
     world.proposer.full = True
     commands = [["get", "ok"], ["get", "ok"], ["set", "ok"], ["get", "ok"]]
-    assert world.slots[0].run(commands) == 3  # the write that came is kept, and nothing behind it
+    assert world.slots[0].run(commands) == 3  # it keeps the write, and takes nothing after it
 
 
 def test_a_change_of_level_in_a_pipeline_counts_from_there() -> None:
@@ -266,12 +265,12 @@ def test_reads_go_on_behind_an_answer_past_the_pause(monkeypatch: pytest.MonkeyP
     world.come(0, b"".join(map(encode_command, words)), [4000])
     assert (line.waiting, line.has_input, line.answered) == (1, True, 0)
     world.turn_ends()
-    world.applied()  # its answer alone is past the pause
+    world.applied()  # its reply alone exceeds the pause limit
     world.settle()
     assert (line.waiting, line.held, line.answered, line.reading) == (0, [], 4, True)
 
 
-BIG_READS = 12  # of 300 bytes, past every low bound on output together
+BIG_READS = 12  # 300 bytes each; together they exceed every lowered output limit
 
 
 @pytest.mark.parametrize("level", [0, 1])

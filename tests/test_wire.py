@@ -1,4 +1,4 @@
-"""Messages as bytes: the codec and its slow twin agree, and nothing received is believed."""
+"""Messages as bytes: the codec agrees with its slow twin, and trusts nothing that it receives."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_the_codec_and_its_twin_agree() -> None:
 
 
 def framed(head: bytes) -> FrameReader:
-    """A reader that has got a message with these bytes as its header."""
+    """Return a reader that has received a message with these bytes as its header."""
     start = wire_twin.PREFIX.pack(
         wire_twin.PREFIX.size + len(head),
         wire_twin.MESSAGE,

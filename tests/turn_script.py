@@ -49,7 +49,7 @@ def calls_of(dice: random.Random, names: list[str]) -> list[Any]:
 
 
 def script(dice: random.Random, steps: int) -> Iterator[tuple[Any, ...]]:
-    """Steps in random order; most of them let the node get on with its work."""
+    """Yield steps in random order. Most of them let the node make progress."""
     for _ in range(steps):
         slot = dice.randrange(3)
         draw = dice.random()

@@ -1,7 +1,7 @@
-"""A node's serving loop over fakes: its log, rounds, transports and handlers are played by hand.
+"""A node's serving loop with a fake log, rounds, transports and handlers, driven by the test.
 
-`World` plays the steps of `turn_script`; `seen` is what may be noticed from outside after one.
-A handler's second word says what it does.
+`World` plays the steps of `turn_script`, and `seen` returns what is observable after each. A
+command's second word tells its handler what to do.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ ERRORS: dict[str, BaseException] = {
     "raft": TryAgain("not now"), "value": ValueError("no such value"), "exit": SystemExit(3),
 }  # fmt: skip
 OUTCOMES = [*(name for name in VALUES if name not in ("bye", "drop")), *ERRORS]
-# name: what it is, and how many words it takes
+# name: the command's kind, and how many words it takes
 TABLE = {
     "set": ("write", 2, 3), "add": ("write", 2, 3), "once": ("write", 2, 3),
     "swap": ("write", 2, 3), "get": ("read", 2, 2), "sum": ("read", 2, 2),
@@ -65,13 +65,13 @@ def shown(value: Any) -> Any:
 
 
 class Client(Connection):
-    """A connection and its other side."""
+    """A connection, together with its client's end."""
 
     client: Transport
 
 
 class Transport:
-    """Keeps what was written; a client that stalls reads nothing of it."""
+    """Keeps what was written. A stalled client reads none of it."""
 
     def __init__(self, world: World, line: Client) -> None:
         self.world = world
@@ -125,7 +125,7 @@ class Transport:
 
 
 class Level:
-    """Reads share the open group; while `fresh`, so many of them may run at once."""
+    """Reads share the open group, except that `fresh` of them may run at once."""
 
     def __init__(self, world: World, fresh: int) -> None:
         self.world = world
@@ -143,7 +143,7 @@ class Level:
 
 
 class Caller(Origin):
-    """Commands of this process."""
+    """The origin of in-process calls."""
 
     def __init__(self, world: World) -> None:
         super().__init__()
@@ -162,12 +162,12 @@ class World:
     """One node; `log` is what happened in a step, in order."""
 
     def __init__(self, password: str | None = None) -> None:
-        self.groups = 0  # of reads, by now
+        self.groups = 0  # read groups so far
         self.log: list[Any] = []
         self.time = 1.0
-        self.due: list[Any] = []  # for the end of the turn
-        self.behind = self.grows = False  # what was sent lies in the pipe; or can be added to
-        self.holding = False  # answers
+        self.due: list[Any] = []  # run at the end of the turn
+        self.behind = self.grows = False  # the sent batch is still in the pipe; it can still grow
+        self.holding = False  # replies are held back
         self.given: dict[int, tuple[int, bytes]] = {}  # commands by the number of their batch
         self.asked_idle = 0
         self.group = self.new_group()
@@ -237,7 +237,7 @@ class World:
         row.connection, row.at_once = kind in ("connection", "at_once"), kind == "at_once"
         return row
 
-    # What the loop calls
+    # Called by the loop
 
     def propose(self, start: int, number: int, count: int, payload: bytes) -> bool:
         self.log.append(("propose", start, number, count, payload))
@@ -352,7 +352,7 @@ class World:
         )
 
     def applied(self) -> None:
-        """The log takes the batch that was sent first."""
+        """Apply the oldest proposed batch."""
         if self.given:
             number = min(self.given)
             self.record(ME, START, number, *self.given.pop(number))
@@ -436,10 +436,10 @@ class World:
             if line.client.closed:
                 self.lose(slot)
 
-    # What may be noticed
+    # Observable state
 
     def play(self, name: str, *args: Any) -> dict[str, Any]:
-        """Take a step; returns what may be noticed then."""
+        """Take a step, and return what is observable after it."""
         self.time += 0.001
         self.front.clock = self.time
         getattr(self, name)(*args)
