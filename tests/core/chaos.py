@@ -1,4 +1,4 @@
-"""Chaos: faults of every kind from one seed, then healing, and everything must be well again.
+"""Injects every kind of fault from one seed, heals the cluster, and checks that it recovers.
 
 python -m tests.core.chaos --seeds 1000 --first 1     run many
 python -m tests.core.chaos --first 81723              replay one
@@ -62,7 +62,7 @@ class Chaos:
             self._slow: 1,
         }
         self.actions = list(weighted)
-        # Each run leaves some faults out and has more of others: so few do not hide many.
+        # Each run omits some faults and boosts others, because faults can mask each other.
         self.weights = [weight * rng.choice([0, 1, 1, 4]) for weight in weighted.values()]
         self.weights[0] = max(self.weights[0], 20)
         self.names = 100
@@ -87,7 +87,7 @@ class Chaos:
         return self.rng.choice(nodes) if nodes else None
 
     def _leading(self) -> Node | None:
-        """A leader, perhaps one that does not know it is none any more."""
+        """Pick a node that thinks it leads, even if it has been deposed."""
         nodes = [node for node in self.cluster.up() if node.raft.role is Role.LEADER]
         return self.rng.choice(nodes) if nodes else None
 
@@ -109,7 +109,7 @@ class Chaos:
             node.turn()
 
     def _read_rivals(self) -> None:
-        """Where two nodes think they lead, one of them must not answer by lease."""
+        """If two nodes think they lead, read from both. One must not answer from its lease."""
         leaders = [node for node in self.cluster.up() if node.raft.role is Role.LEADER]
         if len(leaders) > 1:
             for node in leaders:
@@ -182,7 +182,7 @@ class Chaos:
         node.turn()
 
     def _wipe(self) -> None:
-        """A member loses its disk; at most one is so at a time, and a majority stays."""
+        """Wipe a member's disk. At most one member is wiped at a time, and a majority remains."""
         leader = self.cluster.leader()
         if leader is None or leader.raft.log.config_index > leader.raft.log.commit:
             return
@@ -201,13 +201,13 @@ class Chaos:
         self._propose_change("rejoin", nid, self.cluster.nodes[nid].incarnation)
 
     def _lost(self, node: Node) -> list[str]:
-        """Members whose disk is gone, as `node` knows the members."""
+        """Return the members, as `node` knows them, that have lost their disks."""
         nodes = self.cluster.nodes
         members = node.raft.membership.members
         return [m.nid for m in members if nodes[m.nid].incarnation != m.incarnation]
 
     def _stop(self) -> None:
-        """A process stands still for a while and knows nothing of it."""
+        """Pause a process for a while, without its knowledge."""
         node = self._any()
         if node is not None:
             node.is_stopped = True
@@ -217,21 +217,21 @@ class Chaos:
             node.is_stopped = False
 
     def _slow(self) -> None:
-        """Clocks run at different speeds."""
+        """Change the speed of a node's clock."""
         node = self._any()
         if node is not None:
             node.speed = self.rng.choice([1.0, 0.5, 0.1])
 
     def _disturb(self) -> None:
-        """Somebody's patience is the shortest there may be."""
+        """Give a node the shortest possible election timeout."""
         node = self._any()
         if node is not None:
             node.raft.election_timeout = self.cluster.config.election_ticks_min
 
-    # Afterwards
+    # Healing
 
     def heal(self) -> None:
-        """No more faults: a leader, progress, one history everywhere, and no read forgotten."""
+        """Stop the faults, then expect a leader, progress, one history, and no forgotten read."""
         cluster = self.cluster
         cluster.faults = Faults()
         cluster.heal()
@@ -280,7 +280,7 @@ class Chaos:
 
 
 def main(kind: type[Chaos], module: str) -> int:
-    """Run the seeds asked for; 1 if any fails."""
+    """Run the requested seeds. Return 1 if any fails."""
     parser = argparse.ArgumentParser(description=sys.modules[kind.__module__].__doc__)
     parser.add_argument("--seeds", type=int, default=1)
     parser.add_argument("--first", type=int, default=1)

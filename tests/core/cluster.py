@@ -1,7 +1,8 @@
-"""A deterministic cluster in memory: the product's rules, with a network and disks made of dice.
+"""A deterministic in-memory cluster: the real Raft core, with a random network and disks.
 
-Every node obeys the driver's duties (see pyraft_fast/core/work.py); the invariants are checked at
-every step. One seed decides everything. Time is counted in ticks; `Faults` says how bad things are.
+Every node fulfils the driver's duties (see pyraft_fast/core/work.py), and the invariants are
+checked at every step. One seed decides everything. Time is counted in ticks, and `Faults` sets the
+fault rates.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ TICK_MS = 10
 
 
 def over_the_wire(message: Message) -> Message:
-    """What the receiver makes of the bytes of a message."""
+    """Encode a message and decode it again, as the receiver would."""
     reader = FrameReader(PEER_FRAME_BYTES_MAX)
     reader.feed(b"".join(encode_message(message)))
     (frame,) = reader.frames()
@@ -34,26 +35,26 @@ def over_the_wire(message: Message) -> Message:
 
 @dataclass
 class Faults:
-    """Chances per event, from 0 to 1; delays in ticks; how wrong steady clocks may go."""
+    """Fault probabilities per event, delays in ticks, and the allowed error of steady clocks."""
 
     loss: float = 0.0
     duplication: float = 0.0
     delay_ticks_max: int = 0
     disk_ticks_max: int = 0
-    notice: float = 1.0  # of a lost message by the sender's link
+    notice: float = 1.0  # the chance that the sender's link notices a lost message
     snapshot_loss: float = 0.0
     drift: float = 0.0
 
 
 class Node:
-    """One node: rules, disk, and what its state machine has applied."""
+    """One node: its core, its disk, and what its state machine has applied."""
 
     def __init__(self, cluster: Cluster, nid: str, incarnation: int) -> None:
         self.cluster = cluster
         self.nid = nid
         self.incarnation = incarnation
         self.disk = MemoryDisk(cluster.invariants)
-        self.shown = NO_LEASE  # of its lease, to its serving side; as good without the node
+        self.shown = NO_LEASE  # the lease published to the serving side; it outlives the core
         self.is_up = False
         self.is_removed = False
         self.applied = 0
@@ -83,7 +84,7 @@ class Node:
         )
         self.applied = self.disk.snapshot.index
         self.shown = NO_LEASE
-        self.steady_from = self.cluster.rng.randint(1, 1_000_000)  # the machine was booted anew
+        self.steady_from = self.cluster.rng.randint(1, 1_000_000)  # the machine has rebooted
         if not self.cluster.now:
             self.raft.lease.vote_hold = 0  # founded, not restarted
         self.is_up = True
@@ -117,7 +118,7 @@ class Node:
         return self.raft.propose(KIND_COMMANDS, payload, 1, 0, 0, 0, self.now_ms)
 
     def turn(self) -> None:
-        """Take one Work and obey it."""
+        """Take one Work and carry it out."""
         raft, cluster = self.raft, self.cluster
         invariants = cluster.invariants
         invariants.election_safety(raft)
@@ -182,7 +183,7 @@ class Node:
         return True
 
     def take_snapshot(self, tail: int) -> None:
-        """The state machine saves what it has applied; the log keeps `tail` entries before it."""
+        """Snapshot what has been applied, and keep `tail` log entries before it."""
         log = self.raft.log
         index = self.applied
         if index <= self.disk.snapshot.index or log.term(index) < 0:
@@ -197,7 +198,7 @@ class Node:
 
 
 class Cluster:
-    """Nodes "1".."n" and what lies between them."""
+    """Nodes "1".."n" and the network between them."""
 
     def __init__(
         self,
@@ -219,8 +220,8 @@ class Cluster:
         self.cut: set[frozenset[str]] = set()
         self.snapshots: list[tuple[int, Node, str]] = []
         self.on_message: Callable[[Message], bool] | None = None
-        self.on_step: Callable[[Node], None] | None = None  # after each message a node takes
-        self.slow: set[str] = set()  # if there are any, only their messages are delayed
+        self.on_step: Callable[[Node], None] | None = None  # called after a node takes a message
+        self.slow: set[str] = set()  # if not empty, only these nodes' messages are delayed
         names = [str(number + 1) for number in range(voters + learners)]
         self._found(names, voters)
 
@@ -267,7 +268,7 @@ class Cluster:
         return frozenset((one, other)) in self.cut
 
     def deliver(self) -> bool:
-        """Hand over one message that is due."""
+        """Deliver one message that is due."""
         due = [
             item
             for item in self.wire
@@ -323,7 +324,7 @@ class Cluster:
     # Time
 
     def settle(self) -> None:
-        """Let everything happen that needs no time to pass."""
+        """Run everything that can happen without time passing."""
         while True:
             busy = self.deliver()
             for node in self.up():
@@ -348,7 +349,7 @@ class Cluster:
             self.settle()
 
     def run_until(self, condition: Callable[[], object], ticks_max: int = 1000) -> None:
-        """Let time pass until something holds; fails if it takes too long."""
+        """Let time pass until `condition` holds. Fails if that takes too long."""
         for _ in range(ticks_max):
             if condition():
                 return
@@ -358,11 +359,11 @@ class Cluster:
     # Nodes
 
     def up(self) -> list[Node]:
-        """Nodes that run and were not removed."""
+        """Return the running nodes that were not removed."""
         return [node for node in self.nodes.values() if node.is_up]
 
     def leader(self) -> Node | None:
-        """The leader of the newest term among nodes that run."""
+        """Return the running leader with the newest term."""
         leaders = [node for node in self.up() if node.raft.role is Role.LEADER]
         return max(leaders, key=lambda node: node.raft.term, default=None)
 
@@ -375,7 +376,7 @@ class Cluster:
         return node
 
     def wait_for_leader(self) -> Node:
-        """Let time pass until somebody leads and may serve."""
+        """Let time pass until a leader is ready to serve."""
 
         def is_ready() -> bool:
             node = self.leader()
@@ -387,7 +388,7 @@ class Cluster:
         return leader
 
     def propose(self, node: Node, payload: bytes = b"") -> int:
-        """Propose on `node` and let it happen; returns the index."""
+        """Propose on `node`, let the cluster settle, and return the index."""
         assert node.propose(payload)
         index = node.raft.log.last
         node.turn()
@@ -395,7 +396,7 @@ class Cluster:
         return index
 
     def change(self, node: Node, op: str, nid: str, incarnation: int = 0) -> int:
-        """Propose a membership change on `node` and let it happen."""
+        """Propose a membership change on `node`, and let the cluster settle."""
         index = node.raft.propose_change(op, nid, f"host{nid}:1", incarnation, node.now_ms)
         node.turn()
         self.settle()

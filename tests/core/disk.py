@@ -16,7 +16,7 @@ from tests.core.invariants import Invariants
 
 
 def founding_entry(membership: Membership, time_ms: int) -> Entry:
-    """Entry 1 of term 1, with which all of these members begin."""
+    """Return entry 1 of term 1, which starts the log of every founding member."""
     return Entry.make(KIND_CONFIG, 1, 1, time_ms, membership.encode())
 
 
@@ -27,7 +27,7 @@ class Job:
         self.snapshot = work.snapshot
         self.state = work.state
         self.entries = list(work.entries)
-        self.before = before  # the term in front of them
+        self.before = before  # the term of the entry before them
         self.messages: Sequence[Message] = work.send_after_sync
 
 
@@ -49,7 +49,7 @@ class MemoryDisk:
         return self.first + len(self.entries) - 1
 
     def read(self, lo: int, hi: int, bytes_max: int) -> list[Entry]:
-        """As storage does: at least one entry, then as many as `bytes_max` allows."""
+        """Return at least one entry, then as many as `bytes_max` allows, as real storage does."""
         if lo < self.first:
             return []
         found: list[Entry] = []
@@ -77,7 +77,7 @@ class MemoryDisk:
             self.entries.append(entry)
 
     def save_snapshot(self, snapshot: SnapshotState, time_ms: int) -> None:
-        """A snapshot file is complete; the log is another matter."""
+        """Record a completed snapshot file. The log is not changed."""
         if snapshot.index > self.snapshot.index:
             self.snapshot = snapshot
             self.snapshot_time_ms = time_ms
@@ -89,13 +89,13 @@ class MemoryDisk:
 
     def forget_below(self, first: int) -> None:
         """Delete entries before `first`."""
-        if self.first < first <= self.last + 1:  # else a restart of the log is under way
+        if self.first < first <= self.last + 1:  # otherwise the log is being restarted
             self.base_term = self.entries[first - 1 - self.first].term
             del self.entries[: first - self.first]
             self.first = first
 
     def crash(self, rng: Random) -> None:
-        """Power is gone: of the jobs under way, some first ones may have reached the disk."""
+        """Lose power. A prefix of the pending jobs may have reached the disk."""
         for job in list(self.jobs)[: rng.randint(0, len(self.jobs))]:
             self.write(job)
         self.jobs.clear()

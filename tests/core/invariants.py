@@ -1,4 +1,4 @@
-"""What must hold in every reachable state, named as in the thesis (figure 3.2), and more."""
+"""The invariants of the Raft thesis (figure 3.2), under their names there, and a few more."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def require(condition: object, rule: str, *facts: object) -> None:
 
 
 class Invariants:
-    """Remembers what the whole cluster has done, as no node can."""
+    """Remembers what the whole cluster has done, which no single node knows."""
 
     def __init__(self) -> None:
         self.leaders: dict[int, tuple[str, int]] = {}
@@ -36,9 +36,9 @@ class Invariants:
         self.reads: dict[tuple[int, int], int] = {}
 
     def election_safety(self, raft: Raft) -> None:
-        """At most one leader in a term, and it is a voter with every committed entry."""
+        """Each term has at most one leader, which is a voter and has every committed entry."""
         if raft.role is not Role.LEADER or not raft.is_term_durable:
-            return  # a sole voter whose own vote is not on disk yet is silent, and leads nobody
+            return  # a sole voter stays silent until its own vote is on disk
         who = (raft.nid, raft.incarnation)
         if self.leaders.setdefault(raft.term, who) == who:
             if raft.term not in self.seen_terms:
@@ -62,12 +62,13 @@ class Invariants:
                 )
 
     def log_matching(self, entries: Sequence[Entry], before: int) -> None:
-        """The same index and term: the same entry, behind the same entry.
+        """Entries with the same index and term are equal, and follow the same entry.
 
-        Held of all that is on any disk or wire; `before` is the term in front of `entries`.
+        This is checked for everything on any disk or wire. `before` is the term of the entry that
+        precedes `entries`.
         """
         for entry in entries:
-            if before < 0:  # a log that begins behind a snapshot may not know
+            if before < 0:  # a log that starts after a snapshot may not know that term
                 before = entry.term
                 continue
             found = self.places.setdefault((entry.index, entry.term), (entry.record, before))
@@ -88,7 +89,7 @@ class Invariants:
             self.commit = entry.index
 
     def _config_safety(self, entry: Entry) -> None:
-        """One voter at a time comes or goes, between committed memberships too."""
+        """Consecutive committed memberships differ by at most one voter."""
         if entry.kind != KIND_CONFIG:
             return
         new = Membership.decode(entry.payload)
@@ -98,7 +99,7 @@ class Invariants:
                 return
 
     def votes_are_kept(self, incarnation: int, message: Message) -> None:
-        """A vote that left a node, whether asked or answered, is never given again in its term."""
+        """A node that has sent a vote or a vote request never votes for another in that term."""
         if message.kind == MessageKind.VOTE:
             candidate = message.sender
         elif message.kind == MessageKind.VOTE_REPLY and message.flag:
@@ -110,11 +111,11 @@ class Invariants:
         require(known == candidate, "one vote in a term", message, known)
 
     def read_asked(self, incarnation: int, context: int) -> None:
-        """A read begins: it must see what is committed now."""
+        """Record the start of a read, which must see everything committed so far."""
         self.reads[incarnation, context] = self.commit
 
     def read_answered(self, raft: Raft, state: ReadState) -> None:
-        """A read may not miss what was committed before it was asked, anywhere."""
+        """A read sees everything that any node had committed before the read began."""
         floor = self.reads.pop((raft.incarnation, state.context))
         require(state.index >= floor, "linearizable reads", raft.nid, state, floor)
         if state.index in self.committed:
@@ -122,10 +123,10 @@ class Invariants:
             require(state.clock_ms >= time_ms, "a read's clock", raft.nid, state, time_ms)
 
     def shown_lease(self, nid: str, shown: PublishedLease, steady_ms: int) -> None:
-        """As long as a lease that was shown lasts, nothing is committed that it does not cover."""
+        """While a published lease lasts, it covers everything that is committed."""
         is_over = steady_ms >= shown.until_ms
         require(is_over or shown.commit >= self.commit, "a lease that shows", nid, shown, steady_ms)
 
     def read_failed(self, incarnation: int, context: int) -> None:
-        """A read was given back without an answer."""
+        """Forget a read that was returned without an answer."""
         del self.reads[incarnation, context]

@@ -1,10 +1,10 @@
-"""Chaos aimed at leases: two nodes think they lead, and the old one is asked at every step.
+"""Chaos aimed at leases: two nodes think they lead, and the old one is read from at every step.
 
 python -m tests.core.lease_chaos --seeds 1000 --first 1     run many
 python -m tests.core.lease_chaos --first 81723              replay one
 
-Each round takes a healthy cluster into one of the traps that a lease can fall into, with dice for
-when and how; the others are as impatient as their promises allow, and write as soon as they lead.
+Each round leads a healthy cluster into one of the known traps for leases, with random timing and
+details. The other nodes campaign as early as their promises allow, and write as soon as they lead.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from pyraft_fast.errors import TryAgain
 from tests.core.chaos import Chaos, main
 from tests.core.cluster import Cluster, Faults, Node
 
-ACTS_MAX = 30  # in a tick
+ACTS_MAX = 30  # per tick
 
 
 class LeaseChaos(Chaos):
@@ -55,7 +55,7 @@ class LeaseChaos(Chaos):
                 self._go_on()
 
     def _lonely(self, leader: Node, others: list[Node]) -> None:
-        """The leader hears nobody, or hears them late, or stands still."""
+        """The leader is cut off, receives messages late, or is paused."""
         self._delay(leader)
         if self.rng.random() < 0.5:
             self.cluster.run(self.rng.randint(1, 9))
@@ -65,7 +65,8 @@ class LeaseChaos(Chaos):
             self.cluster.isolate(leader.nid)
 
     def _restarted(self, leader: Node, others: list[Node]) -> None:
-        """A node that no longer hears the leader asks one that heard it just before a restart."""
+        """A node that is cut off from the leader asks a voter that heard it just before a
+        restart."""
         for other in others[1:]:
             self.cluster.cut.add(frozenset((leader.nid, other.nid)))
         self.cluster.run(self.rng.randint(8, 18))
@@ -82,7 +83,7 @@ class LeaseChaos(Chaos):
         self._delay(leader)
 
     def _given_up(self, leader: Node, others: list[Node]) -> None:
-        """The successor stands still, and does what it was told when the leader has given up."""
+        """The successor is paused, and acts on the transfer only after the leader has given up."""
         others[0].is_stopped = True
         self._send(leader, others[0])
         for _ in range(self.rng.randint(19, 30)):
@@ -110,7 +111,7 @@ class LeaseChaos(Chaos):
         self.cluster.faults.delay_ticks_max = 0
 
     def _hurry(self) -> None:
-        """Who has not heard a leader for as long as it promised calls an election."""
+        """Make followers campaign once the leader has been silent for as long as they promised."""
         for node in self.cluster.up():
             raft = node.raft
             patience = self.cluster.config.election_ticks_min
@@ -122,7 +123,7 @@ class LeaseChaos(Chaos):
         newest = self.cluster.leader()
         if self._acts_at != self.cluster.now:
             self._acts_at, self._acts = self.cluster.now, 0
-        self._acts += 1  # each act makes steps: without a bound a tick would never end
+        self._acts += 1  # each act causes more steps, so a tick needs a bound in order to end
         if newest is None or node.raft.role is not Role.LEADER or self._acts > ACTS_MAX:
             return
         if newest is not node:

@@ -1,36 +1,36 @@
-"""The little language of golden transcripts.
+"""The small scripting language of the golden transcripts.
 
-A file is its own script and its own record. Lines that begin with "#" are for the reader, those
-that begin with ">" are steps, and everything else is what the nodes did, which is written by
-`play`. Steps (N, M are nodes; times are ticks of one node or of all):
+Each file is both a script and its record. Lines that begin with "#" are comments, and lines that
+begin with ">" are steps. All other lines show what the nodes did, and are written by `play`. In the
+steps below, N and M are nodes, and times are ticks of one node or of all:
 
-    start 3 [+1] [patient]    voters 1..3 (and a learner), a fresh cluster; patient leaders tell at
-                              once what is committed only where somebody waits for it, as real ones
-                              do; others tell all, as real ones do with --digests all
+    start 3 [+1] [patient]    a fresh cluster of voters 1..3 (and a learner). Patient leaders
+                              announce a commit at once only to nodes that wait for it, as real
+                              ones do. Others tell every node, as real ones do with --digests all
     logs 1:1,1,4 2:1/3 ...    voters with logs of these terms on disk; 2 has seen term 3
-    timeout N                 N's clock runs until its election timer ends
-    tick N|all COUNT [shown]  clocks run, nothing is delivered, heartbeats are not shown
-    run COUNT                 clocks of all run and everything is delivered after each tick;
-                              heartbeats and their answers are not shown
-    deliver [N->M|KIND|once]  hand over what is on the wire and all that comes of it; of one link
-                              or of one kind, or what is there now: without what comes of it
+    timeout N                 run N's clock until its election timer expires
+    tick N|all COUNT [shown]  run clocks without delivering anything; heartbeats are not shown
+    run COUNT                 run all clocks, and deliver everything after each tick;
+                              heartbeats and their replies are not shown
+    deliver [N->M|KIND|once]  deliver what is on the wire, and all that it causes. Can be limited
+                              to one link, one kind, or (once) the messages that are there now
     drop [N->M|KIND]          lose what is on the wire
     keep KIND|nothing         messages of this kind stay on the wire until further notice
-    cut N | cut N->M, heal    what is sent there is lost from now on
-    elect N                   the others do not hear their leader for 10 ticks, N's timer ends, and
-                              everything is delivered: not shown; then the state of all
-    settle                    run 4, not shown; then the state of all
-    state                     role, term, vote, leader, commit and log of each
-    propose N WORD ...        propose a batch each
-    propose-for N M WORD ...  the same on leader N, for clients of M, which wait
+    cut N | cut N->M, heal    lose what is sent there from now on
+    elect N                   the others miss their leader for 10 ticks, N's timer expires, and
+                              everything is delivered; shows only the final state of all nodes
+    settle                    run 4; shows only the final state of all nodes
+    state                     show each node's role, term, vote, leader, commit and log
+    propose N WORD ...        propose one batch per word
+    propose-for N M WORD ...  the same on leader N, for waiting clients of M
     change N OP M             a membership change on leader N: add, remove, promote, demote, rejoin
-    join M                    start M on an empty disk (again: its next life)
-    read N NUMBER ... [lease] ask N for read indexes in one turn; a lease will do
-    transfer N M              leader N hands over
-    hold N, disk N, release N the disk waits; finishes one job; works on
+    join M                    start M on an empty disk (if repeated, as its next incarnation)
+    read N NUMBER ... [lease] ask N for read indexes in one turn, optionally allowing a lease
+    transfer N M              leader N hands over to M
+    hold N, disk N, release N pause the disk; finish one job; resume
     crash N, restart N
     snapshot N KEEP           N writes a snapshot of what it has committed, keeps KEEP entries
-    send-snapshot N M         M has received N's newest snapshot whole
+    send-snapshot N M         M has received all of N's newest snapshot
     fail-snapshot N M         M will not receive it
     unreachable N M           N's link to M reports a loss
 """
@@ -51,7 +51,7 @@ PULSE = frozenset({MessageKind.HEARTBEAT, MessageKind.HEARTBEAT_REPLY})
 
 
 def play(path: Path) -> str:
-    """Run the script in a file; the file as it should be."""
+    """Run the script in a file, and return the text that the file should have."""
     player = Player()
     lines: list[str] = []
     for line in path.read_text().splitlines():
@@ -83,7 +83,7 @@ class Player:
         self.stage = Stage()
 
     def step(self, line: str) -> list[str]:
-        """One step; the lines that tell what came of it."""
+        """Run one step, and return the lines that describe its effects."""
         self.stage.page = []
         word, *words = shlex.split(line)
         method = getattr(self, "do_" + word.replace("-", "_"))
@@ -98,7 +98,7 @@ class Player:
         assert actor.is_up, f"node {nid} is down"
         return actor
 
-    # Beginnings
+    # Setup
 
     def do_start(self, voters: str, *words: str) -> None:
         if "patient" in words:
@@ -186,7 +186,7 @@ class Player:
         actor.raft.unreachable(other)
         actor.turn()
 
-    # What is asked of nodes
+    # Requests to nodes
 
     def do_propose(self, nid: str, *payloads: str) -> None:
         actor = self._actor(nid)
@@ -276,7 +276,7 @@ class Player:
         sender.raft.snapshot_sent(other, False)
         sender.turn()
 
-    # Looking
+    # Inspection
 
     def do_state(self, *nids: str) -> None:
         for nid in nids or sorted(self.stage.actors):

@@ -1,4 +1,4 @@
-"""One node alone, talked to by hand."""
+"""A single Raft core, with helpers for sending it messages from a test."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def raft_of(
     config: Config = CONFIG,
     seed: int = 1,
 ) -> Raft:
-    """Node "1" with a log of these terms on disk, which has been up for long enough to vote."""
+    """Return node "1" with a durable log of these terms. It has been up long enough to vote."""
     hard = HardState(max([term, *terms]), vote, commit)
     known = members() if membership is None else membership
     raft = Raft(config, log_of(terms), hard, known, Random(seed))
@@ -87,7 +87,7 @@ def message(kind: MessageKind, sender: str, term: int, **fields: Any) -> Message
 
 
 def obey(raft: Raft) -> Work:
-    """Take a Work whose disk part is done at once."""
+    """Take a Work, and complete its disk writes at once."""
     work = raft.take()
     if work.entries:
         raft.persisted(work.entries[-1].index, work.entries[-1].term)
@@ -100,7 +100,7 @@ def tick(raft: Raft, count: int = 1, now_ms: int = 1000) -> None:
 
 
 def lead(raft: Raft, granting: Sequence[str] = ("2",)) -> Raft:
-    """Have it win an election with the votes of `granting`."""
+    """Make `raft` win an election with the votes of `granting`."""
     raft.election_elapsed = raft.election_timeout
     raft.tick(1000)
     for nid in granting:
@@ -113,7 +113,7 @@ def lead(raft: Raft, granting: Sequence[str] = ("2",)) -> Raft:
 
 
 def accept(raft: Raft, nid: str, index: int) -> None:
-    """A peer's disk has everything up to `index`."""
+    """Tell `raft` that peer `nid` has everything up to `index` on disk."""
     raft.step(message(MessageKind.APPEND_REPLY, nid, raft.term, index=index, flag=True))
 
 
@@ -126,7 +126,7 @@ def to(messages: Sequence[Message], nid: str, kind: MessageKind) -> list[Message
 
 
 def led_alone() -> Raft:
-    """Of a sole voter that leads, with an entry of its term committed."""
+    """Return a sole voter that leads and has committed an entry of its term."""
     raft = raft_of(membership=members(1))
     while not raft.is_leader or raft.log.commit < raft.term_start:
         tick(raft)

@@ -1,9 +1,9 @@
-"""Real nodes on a stage: every message by hand, and all they do put into words.
+"""Real cores on a stage: a script delivers every message, and all they do is written down.
 
-Unlike `cluster.py` nothing happens by itself and there are no dice: the election timeout of node n
-is 10 + 3n ticks (never above 20), messages wait until they are delivered, in the order in which
-they were sent, and a disk is done at once unless it is held. Nodes begin with 10 ticks on their
-clocks. What is printed is meant to be read: `5@3` is the entry at index 5 of term 3.
+Unlike in `cluster.py`, nothing happens by itself and nothing is random. The election timeout of
+node n is 10 + 3n ticks (at most 20). Messages wait until they are delivered, in the order in which
+they were sent. A disk finishes at once unless it is held. Nodes start with 10 ticks on their
+clocks. The output is meant to be read: `5@3` is the entry at index 5 of term 3.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ from tests.core.invariants import Invariants
 
 TICK_MS = 10
 DELIVERIES_MAX = 2000
-OLD_BYTES = 160  # of entries in logs at the start: one fills a message
+OLD_BYTES = 160  # the size of the initial log entries; one fills a message
 CONFIG = Config(
     "", 0, 2, 10, 20, 250, 4, 1000, TICK_MS, uncommitted_bytes_max=700, commit_at_once=True
 )
-PATIENT = CONFIG._replace(commit_at_once=False)  # as nodes are: commits are told on occasion
+PATIENT = CONFIG._replace(commit_at_once=False)  # like real nodes: commits are announced lazily
 Voice = Callable[[str], None]
 
 
 class Timeout(Random):
-    """A die that always falls on the same side."""
+    """A random generator that always returns the same value."""
 
     def __init__(self, ticks: int) -> None:
         super().__init__(0)
@@ -47,13 +47,13 @@ class Timeout(Random):
 
 
 def name_of(member: Member) -> str:
-    """A member's name, and which of its lives it is unless it is the first."""
+    """Return a member's name, with the number of its life unless that is the first."""
     life = member.incarnation % 10
     return member.nid if life == 1 else f"{member.nid}(life {life})"
 
 
 def said_membership(membership: Membership) -> str:
-    """A membership in words."""
+    """Describe a membership."""
     parts = ["voters " + " ".join(name_of(m) for m in membership.voters)]
     parts += [f"{m.role} {name_of(m)}" for m in membership.learners]
     if membership.removed:
@@ -62,7 +62,7 @@ def said_membership(membership: Membership) -> str:
 
 
 def said_entry(entry: Entry) -> str:
-    """An entry in words."""
+    """Describe an entry."""
     place = f"{entry.index}@{entry.term}"
     if entry.kind == KIND_NOOP:
         return f"{place} noop"
@@ -72,14 +72,14 @@ def said_entry(entry: Entry) -> str:
 
 
 def said_entries(entries: Sequence[Entry]) -> str:
-    """Entries in words; many of them by their ends."""
+    """Describe entries. A long list is shown by its first and last."""
     if len(entries) > 4:
         return f"{said_entry(entries[0])} ... {said_entry(entries[-1])} ({len(entries)})"
     return ", ".join(said_entry(entry) for entry in entries)
 
 
 def said_log(raft: Raft) -> str:
-    """Where terms begin and end in a log."""
+    """Describe where each term begins and ends in a log."""
     log = raft.log
     runs: list[list[int]] = []
     for index in range(log.first, log.last + 1):
@@ -111,7 +111,7 @@ _SAID = {
 
 
 def said_message(message: Message) -> str:
-    """A message in words: what its kind uses, and nothing else."""
+    """Describe a message, with only the fields that its kind uses."""
     kind, flag = message.kind, message.flag
     if kind == MessageKind.APPEND:
         what = said_entries(message.entries) or "nothing"
@@ -142,7 +142,7 @@ def said_message(message: Message) -> str:
 
 
 class Actor:
-    """One node: its rules, its disk, and what it showed last."""
+    """One node: its core, its disk, and the state that it last printed."""
 
     def __init__(self, stage: Stage, nid: str, incarnation: int) -> None:
         self.stage = stage
@@ -151,7 +151,7 @@ class Actor:
         self.timeout = Timeout(10 + 3 * int(nid))
         self.disk = MemoryDisk(stage.invariants)
         self.is_up = False
-        self.is_held = False  # the disk works no job off
+        self.is_held = False  # the disk finishes no jobs
         self.now_ms = 1_000_000
         self.published = 0
         self.shown: tuple[Any, ...] = ()
@@ -184,7 +184,7 @@ class Actor:
         self.disk.jobs.clear()
 
     def tick(self) -> None:
-        """A tick of this node's clocks."""
+        """Advance this node's clocks by one tick."""
         self.now_ms += TICK_MS
         self.raft.steady_ms = self.now_ms
         self.raft.tick(self.now_ms)
@@ -194,7 +194,7 @@ class Actor:
         self.stage.say(f"  {self.nid}: {text}")
 
     def turn(self) -> None:
-        """Take Works and obey them, until nothing is left to do."""
+        """Take Works and carry them out until nothing is left to do."""
         while self._turn():
             pass
 
@@ -289,7 +289,7 @@ class Actor:
 
 
 class Stage:
-    """The nodes, what lies between them, and the page on which it is all written."""
+    """The nodes, the network between them, and the transcript."""
 
     def __init__(self) -> None:
         self.config = CONFIG
@@ -302,7 +302,7 @@ class Stage:
         self.kept: MessageKind | None = None
         self._header = ""
 
-    # Words
+    # Output
 
     def say(self, text: str) -> None:
         """Write a line, below the headline that explains it."""
@@ -314,8 +314,9 @@ class Stage:
     # Nodes
 
     def found(self, logs: dict[str, list[int]], voters: int, seen: dict[str, int]) -> None:
-        """Nodes with logs of these terms on disk, which have seen these terms; entry 1 makes them
-        all members.
+        """Create nodes with durable logs of the terms in `logs`, and the current terms in `seen`.
+
+        Entry 1 makes them all members.
         """
         names = sorted(logs)
         members = tuple(
@@ -332,12 +333,12 @@ class Stage:
             actor.disk.entries = [first, *entries]
             actor.disk.hard = HardState(seen[nid], "", 0)
             actor.start()
-            if voters > 1:  # long enough to owe nothing to leaders of before
+            if voters > 1:  # up long enough to owe nothing to earlier leaders
                 for _ in range(CONFIG.election_ticks_min):
                     actor.tick()
 
     def fresh(self, nid: str) -> Actor:
-        """A node with an empty disk, not started: the next life of its name."""
+        """Return a node with an empty disk, not started, as the next incarnation of `nid`."""
         old = self.actors.get(nid)
         incarnation = old.incarnation + 1 if old else int(nid) * 10 + 1
         actor = self.actors[nid] = Actor(self, nid, incarnation)
@@ -360,7 +361,7 @@ class Stage:
             self.wire.append(message)
 
     def hear(self, message: Message) -> None:
-        """Hand over one message, as it comes out of a link."""
+        """Deliver one message, as a link would."""
         actor = self.actors[message.to]
         self._header = f"{message.to} hears {message.kind.name} from {message.sender}"
         if not actor.is_up:
@@ -378,7 +379,7 @@ class Stage:
         self._header = ""
 
     def deliver(self, fits: Callable[[Message], bool], follow: bool) -> None:
-        """Hand over what is on the wire and fits, with `follow` also what comes of it."""
+        """Deliver the messages that match `fits` and, with `follow`, those that they cause."""
 
         def is_due(message: Message) -> bool:
             return fits(message) and message.kind != self.kept
@@ -397,7 +398,7 @@ class Stage:
         raise AssertionError("the nodes do not come to rest")
 
     def snapshot_message(self, sender: Actor, to: str, found: SnapshotState) -> Message:
-        """What the driver of `to` says when it has the file."""
+        """Return the message that the driver of `to` produces once it has received the file."""
         return Message(
             MessageKind.SNAPSHOT,
             sender.nid,

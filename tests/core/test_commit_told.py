@@ -1,4 +1,4 @@
-"""When peers hear that entries are committed: at once where somebody waits, else on occasion."""
+"""Peers learn of commits at once if a client is waiting, and otherwise with a later message."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ PATIENT = CONFIG._replace(commit_at_once=False)
 
 
 def told(raft: Raft, nid: str) -> list[int]:
-    """The commit indexes that the next messages to `nid` tell."""
+    """Return the commit indexes in the next messages to `nid`."""
     sent = obey(raft).send_now
     return [m.commit for kind in (1, 3) for m in to(sent, nid, MessageKind(kind))]
 
@@ -51,7 +51,7 @@ def test_commit_is_told_at_once_to_the_node_whose_clients_wait() -> None:
 
 
 def test_commit_is_told_at_once_to_a_node_that_attends() -> None:
-    """It says so with its answers; its own clients have written nothing."""
+    """The node asks for this in its replies. Its own clients have written nothing."""
     raft = caught_up(lead(raft_of(config=PATIENT)))
     for hint, commits in ((1, True), (0, False)):
         index = propose(raft)

@@ -1,4 +1,4 @@
-"""A majority has lost what this node knows to be committed: it finds out, and goes no further."""
+"""If a majority has lost entries that this node knows are committed, it finds out and stops."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.core.single import (
 
 
 def append(previous: int, log_term: int, terms: Sequence[int] = (), term: int = 2) -> Message:
-    """From node "2", which leads `term` and has entries of these terms behind `previous`."""
+    """Return an APPEND from "2", the leader of `term`, with entries of `terms` after `previous`."""
     entries = entries_of(terms, previous + 1)
     return message(
         MessageKind.APPEND, "2", term, index=previous, log_term=log_term, entries=entries
@@ -29,7 +29,7 @@ def append(previous: int, log_term: int, terms: Sequence[int] = (), term: int = 
 
 
 def survivor(first: int = 1) -> Raft:
-    """Ten entries of term 1 and all of them committed; entries before `first` are in a snapshot."""
+    """Return a node with ten committed entries of term 1. Those before `first` are compacted."""
     raft = raft_of((1,) * 10, commit=10)
     raft.compact(first - 1)
     return raft
@@ -40,7 +40,7 @@ def survivor(first: int = 1) -> Raft:
     ("previous", "log_term", "terms"),
     [
         (6, 1, [2]),  # the first message of a leader that lost the last four
-        (6, 1, [2, 2, 2, 2, 2, 2]),  # and one that says how it went on
+        (6, 1, [2, 2, 2, 2, 2, 2]),  # and one that includes its later entries
         (8, 2, [2]),
         (8, 2, []),
         (10, 2, [2]),
@@ -71,7 +71,7 @@ def test_it_says_what_happened_and_what_to_do() -> None:
 
 
 def test_it_answers_no_read_by_the_leaders_index() -> None:
-    """A heartbeat came before the first entries; what was applied here may be lost there."""
+    """A heartbeat arrives before any entries. The leader may have lost what was applied here."""
     raft = survivor()
     raft.step(message(MessageKind.HEARTBEAT, "2", 2))
     raft.read(5)
@@ -109,7 +109,7 @@ def test_a_leader_does_not_count_what_it_does_not_have_itself() -> None:
     raft = lead(raft_of((1,) * 6, commit=6))
     obey(raft)
     last = raft.log.last
-    accept(raft, "3", last + 3)  # an older program; one that knows better has stopped
+    accept(raft, "3", last + 3)  # an older release; a newer one would have stopped
     obey(raft)
     assert (raft.progress["3"].match, raft.log.commit) == (0, 6)
     tick(raft)
@@ -119,7 +119,7 @@ def test_a_leader_does_not_count_what_it_does_not_have_itself() -> None:
 
 
 def test_two_leaders_of_a_term_are_named_with_the_cause() -> None:
-    """A voter that has forgotten its vote, or runs twice, makes them."""
+    """The cause is a voter that has forgotten its vote, or is running twice."""
     led = lead(raft_of((1,) * 6, commit=6))
     obey(led)
     follower = survivor()

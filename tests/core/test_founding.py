@@ -1,4 +1,4 @@
-"""When a founded cluster is complete: client writes wait until a majority of the list has voted."""
+"""When a new cluster is complete: client writes wait until a majority of the list are voters."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from tests.core.single import members
 
 
 def founded(asked: int) -> Membership:
-    """What a founder writes: it votes alone, and others were asked for."""
+    """Return a founder's first membership: it is the only voter of `asked` expected nodes."""
     return members(1)._replace(bootstrap=asked)
 
 
@@ -26,7 +26,7 @@ def test_a_founded_cluster_is_complete_when_a_majority_of_the_list_votes() -> No
     two_of_five = with_voter(founded(5), "2", 2)
     assert not two_of_five.is_complete
     assert with_voter(two_of_five, "3", 3).is_complete
-    assert not Membership(0).is_complete  # a node that waits to be told of its cluster
+    assert not Membership(0).is_complete  # a node that has yet to learn its cluster
 
 
 def test_learners_that_leave_before_they_vote_do_not_make_a_cluster_complete() -> None:
@@ -42,7 +42,7 @@ def test_who_is_removed_on_purpose_is_not_waited_for() -> None:
     assert not value.is_complete
     assert with_voter(value, "3", 3).is_complete
     value = value.with_added("3", "h:1", 3).with_removed("3")
-    assert value.is_complete  # the founder was left alone, and told so
+    assert value.is_complete  # the founder was deliberately left alone
     four_of_five = founded(5).with_added("2", "h:1", 2).with_removed("2")
     assert not with_voter(four_of_five, "3", 3).is_complete
 
@@ -61,7 +61,7 @@ def test_a_complete_cluster_may_be_made_smaller_by_any_change() -> None:
 
 
 def test_a_majority_that_voted_before_the_first_change_counts_too() -> None:
-    """As in files of before, where what was asked for stayed in the membership for ever."""
+    """In older files, the requested size stayed in the membership forever."""
     value = members(3)._replace(bootstrap=3)
     assert value.is_complete
     assert value.with_removed("3").with_removed("2").is_complete

@@ -1,8 +1,8 @@
-"""Golden transcripts of the rules: what nodes say and do, step by step, in files people can read.
+"""Golden transcripts of the core: what nodes say and do, step by step, in readable files.
 
-`pytest tests/core/test_golden.py --rewrite-golden` writes what the rules do now into the files; the
-difference is then to be read, and must be what each file's head says. A new scenario is a new file
-with a head, steps and no more; see `script.py` for the language.
+`pytest tests/core/test_golden.py --rewrite-golden` writes the current behaviour into the files.
+Read the diff, and check that it matches the description at the top of each file. A new scenario is
+a new file with only a description and steps; see `script.py` for the language.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def test_playing_twice_gives_the_same() -> None:
 
 
 def test_a_changed_rule_shows(tmp_path: Path) -> None:
-    """The record depends on the steps: without one of them it differs."""
+    """The transcript depends on the steps: dropping one changes it."""
     text = (GOLDEN[0].parent / "election_first.txt").read_text()
     other = tmp_path / "other.txt"
     other.write_text(text.replace("> timeout 1", "> timeout 2"))

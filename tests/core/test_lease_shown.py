@@ -1,4 +1,4 @@
-"""What a leader shows of its lease, so that reads need not ask for it."""
+"""The lease that a leader publishes, so that reads need not ask for it."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def test_no_lease_is_shown_by_who_holds_none() -> None:
 
 
 def test_a_sole_voter_shows_its_lease_for_a_while_too() -> None:
-    """Else the time that reads see would stand still with a node that stands still."""
+    """Otherwise the time that reads see would stop whenever the node is paused."""
     raft = led_alone()
     raft.steady_ms = SENT_MS
     assert raft.reads.by_lease_now(raft).until_ms == SENT_MS + LEASE_MS

@@ -1,4 +1,4 @@
-"""Reads by lease: thesis section 6.4.1, and each way in which a lease can lie."""
+"""Reads by lease: thesis section 6.4.1, and each way in which a lease can go wrong."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LEASE_MS = CONFIG.lease_ms
 
 
 def ready(raft: Raft) -> Raft:
-    """Leading, with an entry of its term committed, and nothing answered yet."""
+    """Make `raft` a leader with an entry of its term committed, and no heartbeat answered yet."""
     raft.steady_ms = SENT_MS
     majority = ("2", "3") if len(raft.membership.voters) > 3 else ("2",)
     obey(lead(raft, majority))
@@ -28,7 +28,7 @@ def ready(raft: Raft) -> Raft:
 
 
 def beat(raft: Raft, at_ms: int = SENT_MS) -> None:
-    """Heartbeats leave."""
+    """Send heartbeats at `at_ms`."""
     raft.steady_ms = at_ms
     tick(raft, CONFIG.heartbeat_ticks)
     obey(raft)
@@ -42,7 +42,7 @@ def answer(raft: Raft, nid: str, sent_ms: int = SENT_MS, received_ms: int = SENT
 
 
 def leased(raft: Raft) -> Raft:
-    """As `ready`, and node 2 has answered a heartbeat sent at SENT_MS."""
+    """Like `ready`, but node 2 has answered a heartbeat sent at SENT_MS."""
     ready(raft)
     beat(raft)
     answer(raft, "2")
@@ -51,7 +51,7 @@ def leased(raft: Raft) -> Raft:
 
 
 def is_answered(raft: Raft, at_ms: int) -> bool:
-    """Is a lease read answered in the turn in which it comes?"""
+    """Return whether a lease read is answered in the turn in which it arrives."""
     raft.steady_ms = at_ms
     raft.read(1, by_lease=True)
     return [state.context for state in obey(raft).reads] == [1]
@@ -108,7 +108,7 @@ def test_6_4_1_a_late_answer_to_an_old_heartbeat_counts_from_that_one() -> None:
     answer(raft, "2", SENT_MS, received_ms=SENT_MS + 60)
     assert not is_answered(raft, SENT_MS + LEASE_MS)
     answer(raft, "2", SENT_MS + 50)
-    answer(raft, "2", SENT_MS)  # a copy, or one that was overtaken, takes nothing back
+    answer(raft, "2", SENT_MS)  # a duplicate or reordered reply does not shorten the lease
     assert is_answered(raft, SENT_MS + LEASE_MS)
 
 
@@ -164,9 +164,9 @@ def test_6_4_1_learners_do_not_count() -> None:
 
 
 def test_6_4_1_the_majority_is_that_of_the_membership_in_force() -> None:
-    """Two changes in the time of one lease, and no majority of the new voters has promised."""
+    """After two changes within one lease, no majority of the new voters has promised."""
     raft = leased(raft_of(membership=members(3, 1)))
-    tick(raft, CONFIG.heartbeat_ticks)  # node 4 has not caught up: nobody promotes it
+    tick(raft, CONFIG.heartbeat_ticks)  # node 4 has not caught up, so it is not promoted
     for nid in ("3", "4"):
         accept(raft, nid, raft.log.last)
     assert is_answered(raft, SENT_MS + 1)
@@ -178,7 +178,7 @@ def test_6_4_1_the_majority_is_that_of_the_membership_in_force() -> None:
 
 
 def test_6_4_1_a_leader_without_a_vote_holds_no_lease() -> None:
-    """The last voter of its membership elects itself without waiting for anybody."""
+    """The last remaining voter elects itself without waiting for any other node."""
     raft = leased(raft_of(membership=members(2)))
     assert is_answered(raft, SENT_MS + 1)
     raft.propose_change("demote", "1", "", 0, 1000)
@@ -283,7 +283,7 @@ def test_3_10_a_lease_is_void_while_the_leadership_is_being_transferred() -> Non
 
 
 def given_up(raft: Raft) -> Raft:
-    """A transfer to node 2 has come to nothing; node 3 answers all the time."""
+    """Let a transfer to node 2 time out, while node 3 keeps answering."""
     raft.transfer("2")
     tick(raft, CONFIG.election_ticks_max - 1)
     answer(raft, "3", raft.steady_ms)
@@ -320,7 +320,7 @@ def test_3_10_an_order_of_a_transfer_that_was_given_up_is_not_obeyed() -> None:
     raft.step(heartbeat(1, given_up=1))
     raft.step(message(MessageKind.TIMEOUT_NOW, "2", 1, context=0))
     assert not is_candidate(raft)
-    raft.step(heartbeat(1, given_up=0))  # overtaken: takes nothing back
+    raft.step(heartbeat(1, given_up=0))  # a reordered heartbeat undoes nothing
     raft.step(message(MessageKind.TIMEOUT_NOW, "2", 1, context=0))
     assert not is_candidate(raft)
     raft.step(message(MessageKind.TIMEOUT_NOW, "2", 1, context=1))
@@ -354,7 +354,7 @@ def test_3_10_a_successor_that_stood_still_does_not_break_the_lease() -> None:
     leader.raft.transfer("2")
     leader.turn()
     cluster.run(CONFIG.election_ticks_max + 5)
-    cluster.cut.add(frozenset(("1", "3")))  # it has answered, and will hear of nothing
+    cluster.cut.add(frozenset(("1", "3")))  # it has answered, and hears nothing more
     cluster.nodes["2"].is_stopped = False
     assert leader.read(by_lease=True)
     leader.turn()
@@ -391,7 +391,7 @@ def test_6_4_1_a_restarted_node_votes_for_nobody_at_first() -> None:
 
 
 def test_6_4_1_a_restarted_node_does_not_obey_a_transfer_at_first() -> None:
-    """It does not know whether it has promised its own vote since."""
+    """It does not know whether it has promised its vote in the meantime."""
     raft = raft_of(term=1)
     raft.lease.vote_hold = CONFIG.election_ticks_min
     raft.step(message(MessageKind.TIMEOUT_NOW, "2", 1))
@@ -457,7 +457,7 @@ def test_6_4_1_another_node_of_the_leaders_name_is_not_the_leader() -> None:
 
 
 def test_a_new_candidate_waits_out_the_promise_of_the_others() -> None:
-    """An election takes as long as it did: who heard the leader last is free before it matters."""
+    """Leases do not slow elections: the last node to hear the leader is free to vote in time."""
     cluster = Cluster(3, seed=5)
     cluster.elect("1").crash()
     crashed_at = cluster.now

@@ -15,7 +15,7 @@ def test_a_probe_brings_no_long_entry_however_often_heartbeats_are_answered() ->
     propose(raft, bytes(PROBE_BYTES_MAX + 1))
     assert raft.progress["2"].state == PROBE
     obey(raft)
-    accept(raft, "2", raft.log.last - 1)  # its term's first entry, which is short, was taken
+    accept(raft, "2", raft.log.last - 1)  # it has the term's first entry, which is short
     (sent,) = to(obey(raft).send_now, "2", MessageKind.APPEND)
     assert [each.index for each in sent.entries] == [raft.log.last]
     raft.unreachable("2")
@@ -36,7 +36,7 @@ def test_a_leader_whose_long_message_moves_goes_on_leading() -> None:
         tick(raft)
     assert raft.is_leader
     for _ in range(2 * CONFIG.election_ticks_max):
-        on_partial_message(raft, "2", 22)  # another life of that node
+        on_partial_message(raft, "2", 22)  # another incarnation of that node
         tick(raft)
     assert not raft.is_leader
 
@@ -50,7 +50,7 @@ def test_a_follower_does_not_call_for_an_election_while_the_leaders_message_come
     assert not [m for m in obey(raft).send_now if m.kind == MessageKind.PREVOTE]
     heard = raft.lease.heard_tick
     for _ in range(2 * CONFIG.election_ticks_max):
-        on_partial_message(raft, "3", 3)  # who does not lead
+        on_partial_message(raft, "3", 3)  # not the leader
         tick(raft)
     assert [m for m in obey(raft).send_now if m.kind == MessageKind.PREVOTE]
     assert raft.lease.heard_tick == heard, "nothing is promised for less than a message"

@@ -196,7 +196,7 @@ def test_a_node_can_be_added_without_a_vote_and_keeps_none() -> None:
     for other in cluster.nodes.values():
         if other not in (leader, node):
             other.crash()
-    cluster.run(200)  # a leader with one voter of three is none, whoever else answers
+    cluster.run(200)  # one voter of three is no majority, whoever else answers
     assert cluster.leader() is None
     assert node.raft.role is Role.FOLLOWER
     assert node.raft.term == leader.raft.term
@@ -385,7 +385,7 @@ def test_4_2_2_a_leader_demoted_by_itself_follows_on() -> None:
 
 
 def test_4_2_2_a_node_whose_removal_is_uncertain_may_be_needed_to_make_it_certain() -> None:
-    """It alone may hold the entry that everybody waits for."""
+    """It may be the only node that holds the entry that the others are waiting for."""
     cluster, leader = ready(2)
     cluster.isolate("1")
     cluster.propose(leader, b"only here")

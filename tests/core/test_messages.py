@@ -1,4 +1,4 @@
-"""Messages on the wire: what goes out comes back, and lies are refused."""
+"""Messages on the wire survive a round trip, and inconsistent ones are refused."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_fields_that_no_message_has_are_refused(fields: object) -> None:
 @pytest.mark.parametrize(
     "entries",
     [
-        entries_of((3,), 6),  # behind a gap
+        entries_of((3,), 6),  # after a gap
         [entry(5, 3), entry(5, 3)],
         [entry(5, 2)],  # below the term before it
         [entry(5, 10)],  # above the leader's term

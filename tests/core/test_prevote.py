@@ -51,7 +51,7 @@ def test_9_6_a_node_that_hears_a_leader_does_not_encourage_others() -> None:
 
 
 def test_9_6_a_former_leader_is_not_locked_out() -> None:
-    """Its followers may still take it for their leader when it asks."""
+    """Its followers may still think it is their leader when it asks for pre-votes."""
     raft = raft_of(term=1)
     raft.step(message(MessageKind.HEARTBEAT, "2", 1))
     raft.step(message(MessageKind.PREVOTE, "2", 2))
@@ -71,7 +71,7 @@ def test_9_6_a_former_leader_with_the_only_complete_log_returns() -> None:
 
 
 def test_9_6_whoever_asks_in_an_old_term_learns_the_new_one() -> None:
-    """Even from a node that hears a leader: or it would ask in the old term for ever."""
+    """Even a node that hears a leader replies, or the asker would stay in the old term forever."""
     raft = raft_of(term=5)
     raft.step(message(MessageKind.HEARTBEAT, "2", 5))
     raft.take()
@@ -87,7 +87,7 @@ def test_9_6_whoever_asks_in_an_old_term_learns_the_new_one() -> None:
 
 
 def test_9_6_a_node_stuck_in_a_newer_term_gets_back_in() -> None:
-    """A leader that hears of a newer term steps down, or that node would never be reached."""
+    """A leader that hears of a newer term steps down. Otherwise it could never reach that node."""
     cluster = Cluster(3)
     cluster.elect("1")
     node = cluster.nodes["3"]

@@ -1,7 +1,7 @@
-"""Bugs of elections and membership that others published, each as the scene in which it showed.
+"""Election and membership bugs published by other projects, each replayed as it occurred.
 
-Every test is named after the report. What is told here is what went wrong there, in our words; the
-assertions say how it ends here. Those about addresses, ports and starting are in
+Each test is named after the report. Its docstring says in our words what went wrong there, and its
+assertions say what happens here. Bugs about addresses, ports and startup are in
 tests/consensus/test_published_bugs.py and tests/process/test_published_bugs.py.
 """
 
@@ -36,9 +36,8 @@ def role_of(node: Node, nid: str) -> str:
 
 
 def test_etcd_9333_a_rejoining_node_does_not_disturb_the_leader() -> None:
-    """A member that flapped had campaigned alone, came back with a higher term, and its answer to
-    the leader's heartbeat made that leader step down: no writes until the next election.
-    """
+    """A flapping member campaigned alone and came back with a higher term. Its reply to a heartbeat
+    made the leader step down, which stopped writes until the next election."""
     cluster = Cluster(3)
     leader = cluster.elect("1")
     term = leader.raft.term
@@ -55,9 +54,8 @@ def test_etcd_9333_a_rejoining_node_does_not_disturb_the_leader() -> None:
 
 
 def test_etcd_9352_one_way_loss_does_not_cost_a_leader_its_term() -> None:
-    """The pull request that answered 9333 names the harder half: a member that hears nobody and is
-    heard by all. Its questions arrive all the time, and must not raise a term or end a leadership.
-    """
+    """The pull request for 9333 names the harder case: a member that can send but not receive. Its
+    requests keep arriving, and must not raise a term or depose the leader."""
     cluster = Cluster(3)
     leader = cluster.elect("1")
     term = leader.raft.term
@@ -73,9 +71,9 @@ def test_etcd_9352_one_way_loss_does_not_cost_a_leader_its_term() -> None:
 
 @pytest.mark.parametrize("is_sole_complete", [False, True])
 def test_hashicorp_raft_605_former_leader_is_not_locked_out(is_sole_complete: bool) -> None:
-    """A follower refused the pre-vote of the very node it took for its leader, since the check "do
-    I have a leader" compared it with an empty name. With one of three nodes down, a leader that had
-    stepped down could never be elected again, and nobody else stood: a majority without a leader.
+    """A follower refused a pre-vote to the very node it took for its leader, because the check "do
+    I have a leader" compared with an empty name. With one of three nodes down, a leader that had
+    stepped down could never be re-elected. No other node campaigned, so a majority had no leader.
     """
     cluster = Cluster(3)
     leader = cluster.elect("1")
@@ -96,8 +94,7 @@ def test_hashicorp_raft_605_former_leader_is_not_locked_out(is_sole_complete: bo
 
 def test_hashicorp_raft_609_a_prevote_is_no_contact_with_a_leader() -> None:
     """Granting a pre-vote refreshed the time of the last contact with a leader. A node with a short
-    timeout that asked again and again, and could not win, kept all others from ever standing.
-    """
+    timeout that kept asking, and could not win, stopped all others from campaigning."""
     cluster = Cluster(3)
     cluster.elect("1")
     cluster.nodes["1"].crash()
@@ -123,14 +120,13 @@ def test_hashicorp_raft_609_a_prevote_is_no_contact_with_a_leader() -> None:
 
 
 def test_canonical_raft_203_a_transfer_is_not_undone_by_a_heartbeat() -> None:
-    """The successor got the word to go, asked for pre-votes in the old term, and the old leader's
-    next heartbeat of that same term made it a follower again. The transfer had no effect.
-    """
+    """The successor was told to campaign and asked for pre-votes in the old term. The old leader's
+    next heartbeat in that term made it a follower again, so the transfer had no effect."""
     cluster = Cluster(4)
     leader = cluster.elect("1")
     leader.raft.transfer("2")
     leader.raft.tick(leader.now_ms)
-    leader.raft.tick(leader.now_ms)  # heartbeats right behind TIMEOUT_NOW, all on the wire
+    leader.raft.tick(leader.now_ms)  # heartbeats follow TIMEOUT_NOW on the wire
     leader.turn()
     kinds = [item[2].kind for item in cluster.wire if item[2].to == "2"]
     assert MessageKind.TIMEOUT_NOW in kinds
@@ -141,10 +137,9 @@ def test_canonical_raft_203_a_transfer_is_not_undone_by_a_heartbeat() -> None:
 
 @pytest.mark.parametrize("seed", range(5))
 def test_canonical_raft_279_an_answer_from_an_older_term_counts(seed: int) -> None:
-    """Of four nodes a follower died, then the leader. The two that were left campaigned in vain for
-    a while and had a newer term when the follower came back: they ignored its pre-votes, as they
-    came with its old term, and it learned no newer one. Three of four stood without a leader.
-    """
+    """In a cluster of four, a follower died, then the leader. The other two campaigned in vain, and
+    had a newer term when the follower came back. They ignored its pre-votes, which carried its old
+    term, and it never learned the new one. Three of four nodes were up without a leader."""
     cluster = Cluster(4, seed=seed)
     cluster.elect("1")
     cluster.nodes["2"].crash()
@@ -162,7 +157,7 @@ def test_canonical_raft_279_an_answer_from_an_older_term_counts(seed: int) -> No
 
 
 def test_canonical_raft_279_whoever_asks_in_an_older_term_is_told() -> None:
-    """The other side of it: the old node asks first."""
+    """The reverse case: the node with the old term asks first."""
     raft = raft_of(term=8)
     tick(raft, CONFIG.election_ticks_min)
     raft.take()
@@ -175,7 +170,7 @@ def test_canonical_raft_279_whoever_asks_in_an_older_term_is_told() -> None:
 
 
 def away_while(op: str) -> tuple[Cluster, Node, Node]:
-    """ "3" is cut off while the others take its vote; it comes back with the old membership."""
+    """Cut "3" off while the others remove or demote it. It returns with the old membership."""
     cluster = Cluster(3)
     leader = cluster.elect("1")
     cluster.isolate("3")
@@ -187,9 +182,8 @@ def away_while(op: str) -> tuple[Cluster, Node, Node]:
 
 
 def test_hashicorp_raft_524_a_server_removed_while_away_does_not_disturb() -> None:
-    """A server that was removed without knowing it went on to campaign; its growing term made the
-    leader step down, again and again, and it could not even be added anew.
-    """
+    """A server that was removed without knowing it kept campaigning. Its growing term made the
+    leader step down again and again, and it could not even be added back."""
     cluster, leader, node = away_while("remove")
     term = leader.raft.term
     cluster.run(AWAY_TICKS)
@@ -203,7 +197,7 @@ def test_hashicorp_raft_524_a_server_removed_while_away_does_not_disturb() -> No
 
 
 def test_hashicorp_raft_524_a_server_demoted_while_away_does_not_disturb() -> None:
-    """The same for one that was only demoted: it is a member, gets the log, and learns from it."""
+    """A demoted server is still a member, so it receives the log and learns of its demotion."""
     cluster, leader, node = away_while("demote")
     term = leader.raft.term
     cluster.run(AWAY_TICKS)
@@ -218,7 +212,7 @@ def test_hashicorp_raft_524_a_server_demoted_while_away_does_not_disturb() -> No
 
 @pytest.mark.parametrize("term", [1, 50])
 def test_hashicorp_raft_524_however_high_its_term(term: int) -> None:
-    """It had raised its term before anybody could tell it: not even a VOTE of it is listened to."""
+    """It raised its term before it could be told. Even its VOTE is ignored."""
     _, leader, node = away_while("remove")
     before = leader.raft.term
     vote = message(
@@ -230,7 +224,7 @@ def test_hashicorp_raft_524_however_high_its_term(term: int) -> None:
     assert (leader.raft.role, leader.raft.term) == (Role.LEADER, before)
 
 
-# Found on the way, in the neighbourhood of those threads
+# Related reports
 
 
 def test_hazelcast_16643_stepping_down_keeps_the_vote() -> None:
@@ -252,9 +246,8 @@ def test_hazelcast_16643_stepping_down_keeps_the_vote() -> None:
 
 
 def test_canonical_raft_196_asking_before_does_not_reset_the_vote() -> None:
-    """Asking for pre-votes cleared the vote of the current term: a second one could be given in it.
-    And an answer to a question must not be counted as a vote.
-    """
+    """Asking for pre-votes cleared the current term's vote, so the node could vote twice in it. A
+    pre-vote must not be counted as a vote either."""
     raft = raft_of((1,), term=1)
     tick(raft, CONFIG.election_ticks_min)
     raft.step(message(MessageKind.VOTE, "2", 2, index=1, log_term=1))
@@ -268,7 +261,7 @@ def test_canonical_raft_196_asking_before_does_not_reset_the_vote() -> None:
 
 
 def test_hashicorp_raft_476_a_removed_node_does_not_vote_where_nobody_leads() -> None:
-    """Without a leader, others gave their votes to a node that was no member any more."""
+    """While there was no leader, nodes voted for a node that was no longer a member."""
     raft = raft_of((1,), membership=members(3))
     tick(raft, CONFIG.election_ticks_min)
     change = [config_entry(2, 1, members(3).with_removed("3"))]

@@ -1,4 +1,4 @@
-"""Bugs of joining and of membership changes that others published; see test_published_bugs.py."""
+"""Joining and membership bugs published by other projects; see test_published_bugs.py."""
 
 from __future__ import annotations
 
@@ -34,10 +34,9 @@ def role_of(node: Node, nid: str) -> str:
 
 
 def test_pysyncobj_50_a_newcomer_is_read_only_until_it_has_the_log() -> None:
-    """A node had to be announced by an explicit command and was a full member from then on. What
-    was asked for: it connects without a vote, gets the journal, and only then becomes a member that
-    counts, all by itself.
-    """
+    """A node had to be announced by an explicit command, and was a full member from then on. The
+    report asks that it connect without a vote, receive the journal, and then become a voter
+    automatically."""
     cluster = Cluster(1)
     leader = cluster.elect("1")
     for number in range(40):
@@ -57,9 +56,8 @@ def test_pysyncobj_50_a_newcomer_is_read_only_until_it_has_the_log() -> None:
 
 
 def test_pysyncobj_51_a_cluster_of_one_grows_to_two() -> None:
-    """Adding a second node to a cluster of one stood still: the change waited for a majority of
-    two, one of which was not there yet. A learner does not count.
-    """
+    """Adding a second node to a cluster of one hung: the change waited for a majority of two, and
+    the second node was not there yet. Here a learner does not count."""
     cluster = Cluster(1)
     leader = cluster.elect("1")
     node = cluster.new_node("2")  # not even started
@@ -75,9 +73,8 @@ def test_pysyncobj_51_a_cluster_of_one_grows_to_two() -> None:
 
 
 def test_valkey_3866_learners_do_not_count() -> None:
-    """Every node that met a cluster counted in its majority at once, so that nodes which were only
-    looking in could stop it.
-    """
+    """Every node that contacted a cluster counted towards its majority at once, so nodes that were
+    only looking in could stop it."""
     cluster = Cluster(1)
     leader = cluster.elect("1")
     cluster.on_message = lambda message: message.sender == "1"  # nobody ever answers
@@ -91,7 +88,7 @@ def test_valkey_3866_learners_do_not_count() -> None:
 
 
 def test_valkey_4094_a_learner_has_no_vote_and_does_not_stand() -> None:
-    """Non-voting members: applied log, no vote, no candidacy, and no promotion of one that lags."""
+    """Non-voting members apply the log, never vote or campaign, and are not promoted if behind."""
     cluster = Cluster(3)
     leader = cluster.elect("1")
     cluster.change(leader, "demote", "3")
@@ -112,9 +109,8 @@ def test_valkey_4094_a_learner_has_no_vote_and_does_not_stand() -> None:
 
 
 def test_valkey_4456_one_voting_change_in_flight_also_where_promotion_is_automatic() -> None:
-    """Automatic promotion must wait its turn like a command: at most one change of the voters may
-    be uncommitted, however many learners are ready and whatever else is asked.
-    """
+    """Automatic promotion must wait its turn like a command. At most one change of the voters may
+    be uncommitted, however many learners are ready and whatever else is requested."""
     cluster = Cluster(3)
     leader = cluster.elect("1")
     joined = [cluster.join(leader, nid) for nid in ("4", "5")]
@@ -152,7 +148,7 @@ def test_raft_dev_2015_a_new_leader_changes_nothing_before_an_entry_of_its_term(
     refused: list[str] = []
 
     def remove_at_once(_: Message) -> bool:
-        """At every message: whoever leads the rest is asked to remove "1"."""
+        """On every message, ask the leader of the remaining nodes to remove "1"."""
         for node in rest:
             if node.raft.role is Role.LEADER and role_of(node, "1") == "voter":
                 try:
@@ -176,7 +172,7 @@ def test_raft_dev_2015_a_new_leader_changes_nothing_before_an_entry_of_its_term(
 
 
 def test_raft_dev_2015_a_vote_bound_to_an_old_membership_cannot_commit_a_new_one() -> None:
-    """The rule by itself, on one node: won, and nothing of the own term committed yet."""
+    """The rule on a single node: it has won, but has committed nothing in its term yet."""
     raft = lead(raft_of((1, 1), commit=1))
     for op, nid in (("remove", "3"), ("demote", "3")):
         with pytest.raises(TryAgain, match="not committed anything"):
@@ -187,9 +183,8 @@ def test_raft_dev_2015_a_vote_bound_to_an_old_membership_cannot_commit_a_new_one
 
 
 def test_thesis_4_1_adding_two_at_once_has_disjoint_majorities() -> None:
-    """Figure 4.1 and 4.3: two at once let an old and a new majority decide apart. A log that would
-    bring it about stops the node that gets it, rather than being obeyed.
-    """
+    """Figures 4.1 and 4.3: adding two voters at once lets an old and a new majority decide
+    separately. A node that receives such a log stops instead of obeying it."""
     raft = raft_of((1,), membership=members(3))
     with pytest.raises(Exception, match="one voter changes at a time"):
         raft.step(
@@ -205,13 +200,12 @@ def test_thesis_4_1_adding_two_at_once_has_disjoint_majorities() -> None:
 
 
 def test_thesis_4_2_1_a_server_that_is_slow_or_gone_is_never_made_a_voter() -> None:
-    """Figure 4.4: a fourth voter with an empty log, or none at all, leaves no room for one failure.
-    It is promoted after a round of catching up shorter than an election timeout, not before.
-    """
+    """Figure 4.4: with a fourth voter whose log is empty or absent, no failure can be tolerated. It
+    is promoted only after a round of catching up that is shorter than an election timeout."""
     raft = lead(raft_of(membership=members(3, 1)))
     obey(raft)
     accept(raft, "2", 1)
-    for _ in range(5 * CONFIG.election_ticks_max):  # it answers, and gets no further
+    for _ in range(5 * CONFIG.election_ticks_max):  # it answers, but makes no progress
         tick(raft)
         raft.step(message(MessageKind.HEARTBEAT_REPLY, "2", raft.term))
         raft.step(message(MessageKind.HEARTBEAT_REPLY, "4", raft.term))
@@ -220,9 +214,8 @@ def test_thesis_4_2_1_a_server_that_is_slow_or_gone_is_never_made_a_voter() -> N
 
 
 def test_thesis_4_2_2_a_removed_leader_leads_until_the_removal_is_certain() -> None:
-    """It does not count itself meanwhile, and does not stand again afterwards, which logcabin#205
-    reported: there a leader that had removed itself won election after election and stepped down.
-    """
+    """It does not count itself meanwhile, and does not campaign afterwards. In logcabin#205, a
+    leader that had removed itself kept winning elections and stepping down."""
     cluster = Cluster(3)
     leader = cluster.elect("1")
     cluster.cut.add(frozenset(("1", "3")))
@@ -240,8 +233,7 @@ def test_thesis_4_2_2_a_removed_leader_leads_until_the_removal_is_certain() -> N
 
 def test_thesis_4_2_3_a_server_that_hears_a_leader_ignores_questions() -> None:
     """A removed server that gets no heartbeats asks for votes in ever newer terms. PreVote alone
-    does not help: its log may be as complete as the others'. Who hears a leader is deaf to it.
-    """
+    does not help, because its log may be up to date. A node that hears a leader ignores it."""
     raft = raft_of((1,), term=1, membership=members(3))
     tick(raft, CONFIG.election_ticks_min)
     raft.step(message(MessageKind.HEARTBEAT, "2", 1))
@@ -255,8 +247,7 @@ def test_thesis_4_2_3_a_server_that_hears_a_leader_ignores_questions() -> None:
 
 def test_copycat_23_and_goraft_27_what_an_old_leader_left_is_not_taken_for_committed() -> None:
     """Entries of earlier terms were committed by counting, and joins were accepted before the first
-    entry of the own term.
-    """
+    entry of the leader's own term."""
     raft = lead(raft_of((1, 1), commit=0))
     accept(raft, "2", 2)
     assert raft.log.commit == 0
@@ -269,7 +260,7 @@ def test_copycat_23_and_goraft_27_what_an_old_leader_left_is_not_taken_for_commi
 
 
 def test_the_only_voter_cannot_be_removed() -> None:
-    """A cluster must not be talked out of existence (PySyncObj#77 asks that one node suffices)."""
+    """A cluster must not remove its last voter (PySyncObj#77 asks that one node suffice)."""
     cluster = Cluster(1)
     leader = cluster.elect("1")
     for op in ("remove", "demote"):

@@ -12,7 +12,7 @@ from tests.core.single import CONFIG, accept, lead, members, message, obey, raft
 
 
 def ready(raft: Raft) -> Raft:
-    """Leading, with an entry of its term committed."""
+    """Make `raft` a leader with an entry of its term committed."""
     obey(lead(raft))
     accept(raft, "2", raft.log.last)
     obey(raft)
@@ -179,7 +179,7 @@ def test_6_4_a_smaller_membership_may_have_confirmed_already() -> None:
 
 
 def lease_read(node: Node) -> ReadState:
-    """What a leader answers at once."""
+    """Return the read state with which a leader answers a lease read at once."""
     node.raft.steady_ms = node.steady_ms
     node.raft.read(0, by_lease=True)
     (state,) = node.raft.take().reads
@@ -187,9 +187,8 @@ def lease_read(node: Node) -> ReadState:
 
 
 def test_6_4_1_cluster_time_never_goes_back_between_leases() -> None:
-    """A key that a read found expired must not be back for the next leader, whose machine may be
-    set to an earlier time; so a lease does not show a time that only this leader has seen.
-    """
+    """A key that a read saw expire must not come back under a leader whose clock is behind. So a
+    lease never exposes a time that only this leader has seen."""
     cluster = Cluster(3)
     for node in cluster.nodes.values():
         node.drift_ms = -500
@@ -205,7 +204,7 @@ def test_6_4_1_cluster_time_never_goes_back_between_leases() -> None:
 
 
 def test_6_4_1_cluster_time_never_goes_back_when_a_voter_comes() -> None:
-    """What a sole voter has shown stays shown when a second one has seen less."""
+    """A time that a sole voter has exposed still holds when a second voter's clock is behind."""
     cluster = Cluster(1, 1)
     leader = cluster.elect("1")
     cluster.run_until(lambda: leader.raft.heartbeat_elapsed)
@@ -275,7 +274,7 @@ def test_6_4_a_refusal_fails_the_bundle() -> None:
 
 
 def test_6_4_an_answer_for_an_earlier_life_of_the_node_is_not_taken() -> None:
-    """Its index may lie before what the new life was asked to see."""
+    """Its index may be older than what the new incarnation's read must see."""
     first, second = raft_of(term=1, seed=1), raft_of(term=1, seed=2)
     questions = []
     for raft in (first, second):

@@ -1,4 +1,4 @@
-"""Silent members are replaced, and a cut in the network shrinks no cluster."""
+"""Silent members are replaced, but a network partition never shrinks a cluster."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def ready(count: int) -> tuple[Cluster, Node]:
 
 
 def removed(cluster: Cluster, leader: Node) -> list[str]:
-    """Remove whom the rule names, one after the other; who went."""
+    """Remove the members that are due, one at a time, and return their names."""
     gone = []
     while (member := due(leader.raft, SILENT_TICKS)) is not None:
         gone.append(member.nid)
@@ -50,7 +50,7 @@ def test_a_cut_shrinks_no_cluster_below_what_it_stands() -> None:
     cluster, leader = ready(5)
     cluster.isolate("4", "5")
     cluster.run(5 * SILENT_TICKS)
-    assert removed(cluster, leader) == []  # three of five answer, and none of them may fail
+    assert removed(cluster, leader) == []  # three of five answer, so none can be spared
     cluster, leader = ready(7)
     cluster.isolate("6", "7")
     cluster.run(5 * SILENT_TICKS)
@@ -83,4 +83,4 @@ def test_who_cannot_know_removes_nobody() -> None:
     old.turn()
     cluster.run_until(lambda: cluster.wait_for_leader() is not old)
     new = cluster.wait_for_leader()
-    assert due(new.raft, SILENT_TICKS) is None  # silent for long, but not since it leads
+    assert due(new.raft, SILENT_TICKS) is None  # silence counts from this leader's election

@@ -52,7 +52,7 @@ def propose(raft: Raft, payload: bytes = b"") -> int:
 
 
 def caught_up(raft: Raft) -> Raft:
-    """Both peers have all there is."""
+    """Bring both peers up to date."""
     obey(raft)
     for nid in ("2", "3"):
         accept(raft, nid, raft.log.last)
@@ -193,7 +193,7 @@ def test_5_3_a_whole_term_is_skipped_in_one_question() -> None:
 
 
 def test_3_6_2_only_entries_of_the_own_term_are_committed_by_counting() -> None:
-    """Figure 3.7: an entry of an older term on a majority is not safe by that alone."""
+    """Figure 3.7: an entry of an older term is not safe just because a majority has it."""
     raft = lead(raft_of((1, 2), term=3))
     obey(raft)
     accept(raft, "2", 2)
@@ -299,7 +299,7 @@ def test_3_7_a_heartbeat_never_tells_more_than_the_peer_holds() -> None:
 
 
 def test_a_heartbeat_tells_nothing_committed_to_a_peer_that_came_back() -> None:
-    """It may have lost what it had accepted, and hold there what had been replaced."""
+    """It may have lost entries that it accepted, and hold the replaced ones in their place."""
     raft = caught_up(lead(raft_of((1, 1))))
     assert raft.log.commit == 3
     raft.unreachable("2")
@@ -434,7 +434,7 @@ def test_entries_are_stamped_with_a_clock_that_never_falls() -> None:
 
 
 def test_the_clock_goes_on_when_the_leaders_machine_is_set_back() -> None:
-    """At half speed, until the machine has caught up: deadlines still come, and nothing jumps."""
+    """It runs at half speed until the machine catches up, so deadlines pass and nothing jumps."""
     raft = caught_up(lead(raft_of()))
     raft.step(message(MessageKind.HEARTBEAT_REPLY, "2", raft.term, clock_ms=100_000))
     shown = []

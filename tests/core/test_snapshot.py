@@ -105,7 +105,7 @@ def test_5_3_a_peer_that_has_the_snapshot_says_so_itself() -> None:
     accept(raft, "3", 18)
     peer = raft.progress["3"]
     assert (peer.state, peer.match) == (REPLICATE, 18)
-    accept(raft, "9", 18)  # nobody
+    accept(raft, "9", 18)  # not a member
 
 
 def install(raft: Raft, index: int, term: int, sender: str = "2") -> None:

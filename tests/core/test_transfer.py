@@ -169,7 +169,7 @@ def test_3_10_nothing_written_during_a_transfer_is_lost() -> None:
 
 
 def test_3_10_the_successor_goes_with_the_answer_that_completes_it() -> None:
-    """Under load something is on its way whenever a transfer begins: no heartbeat is awaited."""
+    """Under load, a transfer always begins with entries in flight. It waits for no heartbeat."""
     raft = lead(raft_of())
     obey(raft)
     accept(raft, "2", 1)

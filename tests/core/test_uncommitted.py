@@ -1,4 +1,4 @@
-"""A leader whose log nobody takes does not let it grow for ever."""
+"""A leader that cannot replicate its log does not let it grow forever."""
 
 from __future__ import annotations
 
