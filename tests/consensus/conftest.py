@@ -13,7 +13,7 @@ from tests.consensus.nodes import Make
 
 @pytest.fixture
 def make(tmp_path: Path) -> Iterator[Make]:
-    """Make any number of nodes; all are ended with the test."""
+    """Make any number of nodes. All of them are stopped when the test ends."""
     made: list[FakeServing] = []
 
     def make_node(nid: str, **settings: object) -> FakeServing:

@@ -1,7 +1,7 @@
-"""A serving side for tests: starts a real consensus process and speaks its pipe and ring.
+"""A fake serving side that starts a real consensus process and talks to it by pipe and ring.
 
-It applies entries as the real one does (sessions decide what takes effect), keeps them in a list,
-sends pending batches again at RESEND, and writes snapshots of that list.
+Like the real one, it uses sessions to decide which entries take effect. It keeps them in a list,
+resends pending batches on RESEND, and writes snapshots of the list.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ RING_BYTES = 1 << 20
 
 
 class FakeServing:
-    """One node: what is its serving side, and the process it started."""
+    """One node: the fake serving side, and the consensus process that it started."""
 
     def __init__(self, folder: Path, nid: str, ring_bytes: int = RING_BYTES, **settings: Any):
         self.folder = folder
@@ -71,7 +71,7 @@ class FakeServing:
         return f"127.0.0.1:{self.listener.getsockname()[1] - 1}"
 
     def move(self) -> None:
-        """Take another address; the old one is given up."""
+        """Move to a new address, and give up the old one."""
         self.listener.close()
         self.listener = socket.create_server(("127.0.0.1", 0))
 
@@ -83,7 +83,7 @@ class FakeServing:
         self.send(pipe.Start({**defaults, **fast, **self.settings}))
 
     def kill(self) -> None:
-        """As kill -9 of the child; the serving side lives on."""
+        """kill -9 the consensus process. The serving side keeps running."""
         assert self.child is not None
         self.child.close()
         self.child = None
@@ -114,7 +114,7 @@ class FakeServing:
             del self._unsent[:sent]
 
     def propose(self, *commands: Sequence[Any]) -> int:
-        """One batch; returns its number."""
+        """Propose one batch, and return its number."""
         assert self.ready is not None
         batch = _entry.Batch()
         for words in commands:
@@ -135,7 +135,7 @@ class FakeServing:
         return self._request_id
 
     def pump(self, seconds: float = 0.0) -> None:
-        """Take what has come, waiting at most `seconds` for the first of it."""
+        """Process what has arrived, waiting at most `seconds` for something to arrive."""
         if self.child is None or self.is_gone:
             return
         watched = [self.child.pipe.fileno(), self.child.to_serving]
@@ -220,7 +220,7 @@ class FakeServing:
     # Snapshots
 
     def snapshot(self) -> str:
-        """Write one of what is applied, and tell the process."""
+        """Write a snapshot of what has been applied, and tell the consensus process."""
         assert self.ready is not None
         path = snapshots.snapshot_path(str(self.folder), self.nid, int(time.time()), self.applied)
         meta = snapshots.Meta(
@@ -248,7 +248,7 @@ class FakeServing:
 
 
 def until(condition: Callable[[], object], *nodes: FakeServing) -> None:
-    """Pump `nodes` until `condition` holds; fails with what they logged when it never does."""
+    """Pump `nodes` until `condition` holds. Fails with their logs if it never does."""
     end = time.monotonic() + WAIT_SECONDS
     while not condition():
         if time.monotonic() > end or any(node.fatal for node in nodes):
@@ -262,7 +262,7 @@ def until(condition: Callable[[], object], *nodes: FakeServing) -> None:
 
 
 def leader_of(nodes: Sequence[FakeServing]) -> FakeServing | None:
-    """The node all running ones follow, when it serves."""
+    """Return the leader, once all running nodes follow it and are serving."""
     running = [n for n in nodes if n.child is not None]
     for node in running:
         if node.role.role == "leader" and all(

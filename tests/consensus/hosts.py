@@ -1,4 +1,4 @@
-"""Nodes for tests of links and of joining: the peer port of each, and what its links told it."""
+"""Nodes for tests of links and joining. Each has a peer port, and records its links' events."""
 
 from __future__ import annotations
 
@@ -130,7 +130,7 @@ def run_with(hosts: list[Host], test: Callable[[], Coroutine[object, object, Non
 def make_joiner(
     host: Host, others: list[Host], look_up: LookUp = look_up, **settings: object
 ) -> Joiner:
-    """One that asks `others`, and answers when it is asked."""
+    """Return a joiner that asks `others`, and answers when it is asked."""
     fresh = host.identity._replace(cluster=0)
     listed = {f"__TEMP_{other.identity.addr}__": other.identity.addr for other in others}
     given = Settings.from_serving(

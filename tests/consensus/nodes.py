@@ -1,4 +1,4 @@
-"""Clusters of real consensus processes, and what tests ask of them."""
+"""Helpers for clusters of real consensus processes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The log's own clock on one machine: steady, over restarts too."""
+"""The log's clock on one machine is steady, even across restarts."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pyraft_fast.consensus.clock import ClusterClock
 
 
 class Machine:
-    """Its clocks, and the time that was told last."""
+    """A machine's clocks, and the time that was last reported."""
 
     def __init__(self, patch: pytest.MonkeyPatch, folder: Path) -> None:
         self.steady, self.wall, self.boot = 1_000, 500_000, "a"
@@ -42,7 +42,7 @@ def test_it_runs_on_whatever_the_wall_clock_does(machine: Machine) -> None:
     machine.wall += 7_200_000
     assert cluster.now() == 500_040
     assert cluster.shift_ms == 7_200_000
-    told.clock_ms = 500_100  # another node knows better
+    told.clock_ms = 500_100  # another node's clock is ahead
     machine.pass_ms(1)
     assert cluster.now() == 500_100
     machine.pass_ms(10)

@@ -1,4 +1,4 @@
-"""What whoever asks for a change of the membership or of the leader is told."""
+"""The replies to requests for a membership change or a leadership transfer."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_a_node_alone_hands_nothing_over() -> None:
 
 
 def test_an_older_release_is_told_that_it_lacks_what_the_log_holds() -> None:
-    """Its JOIN says nothing of agreements. As a member it would stop, and may cost the majority."""
+    """Its JOIN mentions no agreements. As a member it would stop, and might cost the majority."""
     member = SimpleNamespace(cluster=7, is_leader=True, is_agreed=True, membership={})
     args: dict[str, object] = {"cluster": 7, "nid": "4", "addr": "127.0.0.1:4", "incarnation": 9}
 

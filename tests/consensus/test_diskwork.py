@@ -1,4 +1,4 @@
-"""The log writer: one sync per group, order kept, runs of indexes kept apart, errors told."""
+"""The log writer syncs once per group, keeps order, separates index runs and reports errors."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ from pyraft_fast.storage.groups import State
 
 
 class FakeWal:
-    """Records what it is told; `gate` holds up every sync until it is set.
+    """Records its calls. Every sync blocks until `gate` is set.
 
-    It has no pieces for the pen, so all of it happens on the helper thread; see RealWal.
+    It gives the pen nothing to write, so all work happens on the helper thread; see RealWal.
     """
 
     def __init__(self) -> None:
@@ -266,7 +266,7 @@ def test_a_replaced_tail_through_the_pen(tmp_path: Path) -> None:
 
 
 class TimedPen:
-    """A pen that says how long its writes took, whatever they did, and who made them."""
+    """A pen that reports a preset duration for its writes, and records which thread made them."""
 
     took_us = 0
     made: ClassVar[list[str]] = []
@@ -293,7 +293,7 @@ class TimedPen:
 def test_the_loop_writes_while_the_disk_is_quick(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fsync: str
 ) -> None:
-    """The pen has the first writes, those behind a slow one for a while, and the large ones."""
+    """The pen takes the first writes, large ones, and all writes for a while after a slow one."""
     monkeypatch.setattr(diskwork, "Pen", TimedPen)
     stall, large = diskwork.SLOW_US * 100, diskwork.QUICK_BYTES_MAX
     steps = [
@@ -355,7 +355,7 @@ def test_a_write_that_fails_ends_the_log(tmp_path: Path, by_loop: bool) -> None:
 
 @pytest.mark.parametrize("is_heard", [True, False])
 def test_nothing_is_written_behind_a_group_that_was_lost(tmp_path: Path, is_heard: bool) -> None:
-    """Else the log could hold the end of a replaced tail without its beginning."""
+    """Otherwise the log could hold the end of a replaced tail without its beginning."""
 
     async def main() -> None:
         wal = opened(tmp_path, 8192)
@@ -387,7 +387,7 @@ def test_nothing_is_written_behind_a_group_that_was_lost(tmp_path: Path, is_hear
 
 
 class FullWal(FakeWal):
-    """Takes nothing but compaction while it is full."""
+    """Refuses everything but compaction while it is full."""
 
     is_alive = True
     is_full = True
@@ -402,7 +402,7 @@ class FullWal(FakeWal):
 
 
 def test_a_full_disk_is_waited_for_and_only_old_log_goes_meanwhile() -> None:
-    """A vote is synced in every mode, however often it was tried."""
+    """A vote is synced in every mode, however many attempts it takes."""
     wal = FullWal()
     heard: list[object] = []
 

@@ -1,6 +1,7 @@
-"""The log writer with its own pen, helper and files, in random orders, ended at any place.
+"""The log writer with its real threads and files, in random orders, stopped at random points.
 
-More of them: PYRAFT_FAST_LOG_SEEDS=2000 python -m pytest tests/consensus/test_diskwork_order.py
+For more seeds:
+PYRAFT_FAST_LOG_SEEDS=2000 python -m pytest tests/consensus/test_diskwork_order.py
 """
 
 from __future__ import annotations
@@ -30,11 +31,11 @@ SIZES = (1, 1, 300, 5000, 40_000)  # of entries; the last is longer than a segme
 
 
 class Kept(NamedTuple):
-    """What the log must hold behind a job: terms and sizes of the entries behind `base`."""
+    """What the log must hold after a job: the terms and sizes of the entries after `base`."""
 
     state: HardState
     base: int  # of the newest snapshot that replaced the log
-    may_go_to: int  # entries up to there may be gone
+    may_go_to: int  # entries up to this index may be gone
     entries: tuple[tuple[int, int], ...]
 
     @property
@@ -43,7 +44,7 @@ class Kept(NamedTuple):
 
 
 class FailingPen:
-    """A pen whose write number `fails_at` goes wrong, whether it arrived or not."""
+    """A pen whose write number `fails_at` fails, whether or not it reached the file."""
 
     fails_at = 0
     arrives = True
@@ -71,7 +72,7 @@ class FailingPen:
 
 
 class Run:
-    """One life of a log."""
+    """One run of a log, from opening to stopping."""
 
     def __init__(self, dice: Random, folder: Path) -> None:
         self.dice = dice
@@ -82,7 +83,7 @@ class Run:
         self.disk = LogWriter(
             self.wal, dice.choice((ALWAYS, ALWAYS, EVERYSEC, NEVER)), self.errors.append, print
         )
-        self.steps = [Kept(HardState(0, "", 0), 0, 0, ())]  # behind each job
+        self.steps = [Kept(HardState(0, "", 0), 0, 0, ())]  # the state after each job
         self.reported = 0
 
     def done(self, number: int) -> None:
@@ -95,7 +96,7 @@ class Run:
         self.disk.submit(make(partial(self.done, len(self.steps) - 1)))
 
     def write(self) -> None:
-        """More entries, in a newer term sometimes, and in the place of others then."""
+        """Append entries. Sometimes they start a newer term, and then they replace others."""
         dice, kept = self.dice, self.steps[-1]
         state, entries = kept.state, kept.entries
         if dice.random() < 0.2 or state.term == 0:
@@ -103,7 +104,7 @@ class Run:
             entries = entries[: dice.randint(state.commit - kept.base, len(entries))]
         first = kept.base + len(entries) + 1
         sizes = [dice.choice(SIZES) for _ in range(dice.randrange(4))]
-        if not sizes:  # what is to be replaced stays for now
+        if not sizes:  # the entries to be replaced stay for now
             entries = kept.entries
         records = [
             seal(KIND_COMMANDS, first + at, state.term, 1, 5, 1, 1, 1, b"x" * size)
@@ -127,7 +128,7 @@ class Run:
         )
 
     def reset(self) -> None:
-        """A snapshot takes the place of the log."""
+        """Replace the log with a snapshot."""
         kept = self.steps[-1]
         index = self.dice.randint(kept.state.commit + 1, kept.last + 9)
         term = max(kept.state.term, 1)
@@ -157,7 +158,7 @@ class Run:
 
 
 def check_found(folder: Path, run: Run, is_whole: bool) -> None:
-    """What lies there is what some job left, none before the last one that was reported."""
+    """Check that the files hold the state after the last reported job, or after a later one."""
     wal, found = Wal.open(str(folder), "n1", segment_bytes=SEGMENT_BYTES)
     entries = [
         (entry.term, len(entry.payload))

@@ -1,4 +1,4 @@
-"""Nodes prove that they belong together before any other byte counts."""
+"""Nodes prove that they belong to the same cluster before anything else they send is used."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def with_door(nid: str, **given: Any) -> Host:
 
 
 def link(one: Host, other: Host) -> Any:
-    """`one` dials `other`; true when the link is up on both sides."""
+    """Dial `other` from `one`. The result is true when the link is up on both sides."""
     one.links.follow([other.target])
     nid = one.identity.nid
     return lambda: one.links.is_up(other.identity.nid) and nid in other.server.callers()
@@ -98,7 +98,7 @@ def test_who_does_not_is_told_why_and_nothing_else(
 
 
 def frames_of(sock: socket.socket) -> list[Any]:
-    """All frames that come until the other side closes."""
+    """Return all frames that arrive until the other side closes."""
     reader = FrameReader()
     while data := sock.recv(65536):
         reader.feed(data)
@@ -133,7 +133,7 @@ def test_a_stranger_learns_nothing_of_the_node() -> None:
 
 
 def test_a_code_serves_one_connection_one_direction_and_one_node() -> None:
-    """What a node was made to say elsewhere opens no door, its own neither."""
+    """A code obtained from a node on another connection is refused, even by that node."""
     host = with_door("n1", cluster_secret=SECRET)
 
     def knock(side: str, to: str, is_fresh: bool) -> list[Any]:
@@ -214,7 +214,7 @@ def test_a_certificate_of_another_authority_is_refused(certificates: Any, tmp_pa
 
 @pytest.mark.parametrize("is_encrypted", [False, True])
 def test_nodes_that_change_talk_to_all_others(certificates: Any, is_encrypted: bool) -> None:
-    """From none to one: first everybody gets it and still takes the others, then nobody does."""
+    """To add a credential, all nodes first get it but accept peers without it, then require it."""
 
     def given(nid: str) -> dict[str, Any]:
         return {"cluster_secret": SECRET, **(certificates(nid) if is_encrypted else {})}
@@ -237,7 +237,7 @@ def test_nodes_that_change_talk_to_all_others(certificates: Any, is_encrypted: b
 
 
 def test_a_secret_is_changed_line_by_line(tmp_path: Path) -> None:
-    """Old; old and new; new and old; new: neighbours in this row always understand each other."""
+    """Old; old and new; new and old; new. Nodes at adjacent steps always accept each other."""
     steps = [[SECRET], [SECRET, OTHER], [OTHER, SECRET], [OTHER]]
     hosts = []
     for number, lines in enumerate(steps, 1):

@@ -1,4 +1,4 @@
-"""One driver over the real rules, with a disk that is done when the test says so."""
+"""One driver over the real Raft core, with a disk whose writes finish when the test says so."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ CONFIG_SMALL = CONFIG._replace(uncommitted_bytes_max=1000)
 
 
 class Bench:
-    """A driver of node "1" of so many voters, and what it does to the outside."""
+    """The driver of node "1" in a cluster of `voters`, with a record of its outputs."""
 
     def __init__(
         self,
@@ -52,15 +52,15 @@ class Bench:
         membership: Membership | None = None,
     ) -> None:
         self.writes: list[Write] = []
-        self.roles: list[str] = []  # as told
-        self.serves: list[bool] = []  # with every role
+        self.roles: list[str] = []  # as reported
+        self.serves: list[bool] = []  # reported with each role
         self.resends = 0
         self.on_write: Callable[[Write], object] = lambda _: None
         self.links = MagicMock()
         self.links.moved_bytes.return_value = self.links.queued_bytes.return_value = 0
         self.links.is_up.return_value = True
         self.slot = Slot.create(4096)
-        self.fits = {room.TAIL_BYTES: 1000, room.TAIL_BYTES_MAX: 1000}  # entries in so much
+        self.fits = {room.TAIL_BYTES: 1000, room.TAIL_BYTES_MAX: 1000}  # entries per byte limit
         self.disk = SimpleNamespace(
             is_idle=False, submit=self._submit,
             compact=lambda keep_from: None,
@@ -107,7 +107,7 @@ class Bench:
         self.resends += 1
 
     def disk_done(self) -> None:
-        """Everything handed to the disk is there."""
+        """Finish every write that was handed to the disk."""
         writes, self.writes = self.writes, []
         for write in writes:
             write.done()
@@ -202,7 +202,7 @@ def test_a_batch_refused_by_a_full_leader_is_sent_again_when_there_is_room(tmp_p
 
 
 def test_a_batch_refused_and_room_made_in_one_turn_is_sent_again(tmp_path: Path) -> None:
-    """Nobody sees the leader full then, so no change of role can say that it is not any more."""
+    """The leader is never seen as full, so no role change can announce that it has room again."""
 
     async def main() -> None:
         bench = Bench(tmp_path, voters=1)
@@ -242,7 +242,7 @@ def test_a_batch_refused_by_another_node_is_sent_again_less_and_less_often(tmp_p
 
 
 def test_the_founder_of_three_does_not_serve_since_a_learner_lost_its_files(tmp_path: Path) -> None:
-    """Node 2 joined, was wiped and joined again before it had a vote: one disk holds everything."""
+    """Node 2 joined, was wiped and rejoined before it had a vote, so one disk holds everything."""
     alone = members(1)._replace(bootstrap=3)
     waiting = alone.with_added("2", "host2:1", 22).with_rejoined("2", "host2:1", 2)
 
@@ -264,7 +264,7 @@ def test_the_founder_of_three_does_not_serve_since_a_learner_lost_its_files(tmp_
 def test_who_is_removed_says_so_when_its_clients_can_know_what_became_of_their_writes(
     tmp_path: Path,
 ) -> None:
-    """The ring may be full, and the last entries are not in it yet."""
+    """The ring may be full, so the last entries may not be in it yet."""
 
     async def main() -> None:
         bench = Bench(tmp_path, voters=3)
@@ -297,7 +297,7 @@ def test_what_a_disk_commits_is_published_before_anything_else_happens(tmp_path:
 
 
 def test_what_is_committed_is_published_before_the_next_write(tmp_path: Path) -> None:
-    """A loop that writes its log itself stands still meanwhile: clients would wait for both."""
+    """A loop that writes its own log blocks meanwhile, so clients would wait for both writes."""
 
     async def main() -> None:
         bench = Bench(tmp_path, voters=3)
@@ -319,7 +319,7 @@ def test_what_is_committed_is_published_before_the_next_write(tmp_path: Path) ->
 
 
 def test_a_link_that_fails_as_it_is_sent_to_has_a_turn_of_its_own(tmp_path: Path) -> None:
-    """Whoever is needed instead is sent what is missing then, not with whatever comes next."""
+    """The peer that is needed instead gets its missing entries then, not at the next event."""
 
     async def main() -> None:
         config = CONFIG._replace(election_ticks_min=1000, election_ticks_max=2000)
@@ -331,7 +331,7 @@ def test_a_link_that_fails_as_it_is_sent_to_has_a_turn_of_its_own(tmp_path: Path
         for nid in ("2", "3"):
             accept(raft, nid, raft.log.last)
         await driver_.changed()
-        driver_._timer.cancel()  # no tick brings a turn
+        driver_._timer.cancel()  # so that no tick causes a turn
         bench.links.send.side_effect = lambda nid, _: nid != "2"
         turns = pump.call_count
         bench.propose(1, 1)
@@ -413,7 +413,7 @@ def test_a_lease_shows_while_reads_ask_for_it_and_before_anything_is_sent(tmp_pa
 
 
 def notice_of(raft: Raft) -> tuple[LeaseNotice, list[tuple[int, ...]]]:
-    """A notice of its lease, and what is posted there."""
+    """Return a notice of the lease of `raft`, and the list of what is posted to it."""
     shown: list[tuple[int, ...]] = []
     return LeaseNotice(raft, lambda *words: shown.append(words)), shown
 

@@ -1,4 +1,4 @@
-"""Peer frames: whole, cut anywhere, followed by more; and garbage that must never pass."""
+"""Peer frames: whole, split anywhere, followed by others, and garbage that must be refused."""
 
 from __future__ import annotations
 

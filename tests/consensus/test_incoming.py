@@ -15,7 +15,7 @@ from tests.consensus.test_links import Host, run_with, until
 
 
 def test_a_connection_that_ended_holds_no_memory() -> None:
-    """Consensus collects garbage rarely, and each of them may hold a long frame."""
+    """Consensus collects garbage rarely, and each connection may hold a long frame."""
     host = Host("n1")
     hello = encode_frame(FrameType.HELLO, Hello(Identity(5, "n2", "", 7), "n1", 0).header())
 

@@ -1,4 +1,4 @@
-"""The rule by which a node without files joins or founds, on values; then over loopback."""
+"""Whether a node without files joins or founds a cluster: the rule alone, then over loopback."""
 
 from __future__ import annotations
 

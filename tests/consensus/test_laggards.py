@@ -19,13 +19,13 @@ from tests.consensus.nodes import Make, ask, make_cluster, put
 pytestmark = pytest.mark.process
 
 SENDING = "sending the snapshot"
-PATIENT = {"election_ms": (1500, 2500)}  # one leader all the time
-SOME = 600  # batches: fewer than a tail, and twice as many are more
+PATIENT = {"election_ms": (1500, 2500)}  # so that the leader never changes
+SOME = 600  # batches: fewer than a tail holds, but more than half of it
 
 
 @contextlib.contextmanager
 def stopped(node: FakeServing) -> Iterator[None]:
-    """Its consensus process stands still; the links to it stay up."""
+    """Pause a node's consensus process. The links to it stay up."""
     assert node.child is not None
     os.kill(node.child.pid, signal.SIGSTOP)
     try:
@@ -35,7 +35,7 @@ def stopped(node: FakeServing) -> Iterator[None]:
 
 
 def write(node: FakeServing, count: int, size: int, awaited: list[FakeServing]) -> None:
-    """So many batches, until all those have them."""
+    """Write `count` batches, and wait until all nodes in `awaited` have them."""
     goal = len(node.data) + count
     for number in range(count):
         node.propose(["SET", str(number), "z" * size])
@@ -48,7 +48,7 @@ def status(node: FakeServing, nodes: list[FakeServing]) -> dict[str, object]:
 
 
 def compact(nodes: list[FakeServing]) -> None:
-    """Snapshots, until no log begins at its beginning any more."""
+    """Take snapshots until every log has been compacted."""
     for node in nodes:
         node.snapshot()
     until(lambda: all(status(n, nodes)["first"] > 1 for n in nodes), *nodes)
@@ -59,7 +59,7 @@ def snapshots_sent(nodes: list[FakeServing]) -> list[str]:
 
 
 def one_away(nodes: list[FakeServing]) -> tuple[FakeServing, list[FakeServing]]:
-    """A follower that is killed, and the others, who have a leader."""
+    """Kill a follower. Return it and the other nodes, which have a leader."""
     late = next(n for n in nodes if n is not leader_of(nodes))
     late.kill()
     rest = [n for n in nodes if n is not late]
@@ -127,9 +127,10 @@ def test_a_snapshot_that_rotted_is_sent_to_nobody_and_another_one_is_written(mak
 
 
 def test_a_node_that_stands_still_is_kept_more_than_the_tail(make: Make) -> None:
-    """Its link is up, so it will go on where it stood; who knows when a dead one comes back.
+    """Its link is up, so it will resume where it stopped. A dead node might never come back.
 
-    More is written than a window and a tail hold: between them lies what is kept for its sake.
+    The test writes more than a window and a tail hold. The entries between them are kept only for
+    this node.
     """
     nodes = make_cluster(make, **PATIENT)
     leader = leader_of(nodes)
@@ -148,7 +149,7 @@ def test_a_node_that_stands_still_is_kept_more_than_the_tail(make: Make) -> None
 
 
 def anonymous_bytes(node: FakeServing) -> int:
-    """Memory of the consensus process that is its own."""
+    """Return the anonymous memory of the consensus process."""
     assert node.child is not None
     text = Path(f"/proc/{node.child.pid}/status").read_text()
     return int(text.partition("RssAnon:")[2].split()[0]) * 1024
@@ -167,7 +168,7 @@ def test_what_the_files_have_leaves_memory_and_still_reaches_a_laggard(make: Mak
         assert anonymous_bytes(leader) > before + 40 * MIB
         bound = (
             before + INFLIGHT_BYTES_MAX + 12 * MIB
-        )  # sent ahead, and buffers of the disk's thread
+        )  # entries sent ahead, and the disk thread's buffers
         until(lambda: anonymous_bytes(leader) < bound, *rest)
     until(lambda: late.data == leader.data, *nodes)
     assert snapshots_sent(nodes) == []
@@ -190,7 +191,7 @@ def test_a_stopped_follower_does_not_disturb_when_it_wakes(make: Make) -> None:
 
 
 def test_a_stopped_follower_costs_the_leader_a_window_and_no_more(make: Make) -> None:
-    """Far more is acknowledged meanwhile than is sent ahead to one that does not answer."""
+    """Far more is acknowledged meanwhile than is sent ahead to a silent follower."""
     nodes = make_cluster(make, **PATIENT)
     leader = leader_of(nodes)
     assert leader is not None

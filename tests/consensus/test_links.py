@@ -120,7 +120,7 @@ def test_a_peer_that_reads_slowly_is_sent_no_more_and_stays(
 
 
 def test_what_was_sent_arrives_though_the_link_is_given_up() -> None:
-    """A node that is removed gets the end of the log this way."""
+    """This is how a removed node gets the end of the log."""
     one, two = Host("n1"), Host("n2")
 
     async def test() -> None:
@@ -300,7 +300,7 @@ def test_a_refused_joiner_stops_with_the_reason() -> None:
 
 
 def test_a_name_with_addresses_of_both_families_stands_for_one_machine() -> None:
-    """Each node listens at one of them, so the other one never answers."""
+    """Each node listens on one of the addresses, so the other address never answers."""
     one, two = Host("n1"), Host("n2")
 
     async def both(text: str) -> list[Address]:

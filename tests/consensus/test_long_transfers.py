@@ -1,4 +1,4 @@
-"""A long message that moves is a sign of life of the peer that it is for, and nothing else is."""
+"""Progress on a long message counts as a sign of life from its recipient. Nothing else does."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.core.single import lead, obey, raft_of, tick
 
 
 class Scene:
-    """A leader of three; what is queued for each peer and has left."""
+    """A leader of three, with counts of the bytes queued for each peer and sent to it."""
 
     def __init__(self) -> None:
         self.raft: Raft = lead(raft_of())

@@ -1,4 +1,4 @@
-"""Founding through one name that stands for all nodes: however they appear, it is one cluster."""
+"""Founding through one name for all nodes yields one cluster, in whatever order they appear."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ NAME = "pods:5010"
 
 
 class Seeker:
-    """A node without files that was given the name, and sees behind it whom `seen` has."""
+    """A node without files, for which the name resolves to the hosts in `seen`."""
 
     def __init__(self, host: Host, seen: Sequence[Host], expect: int) -> None:
         self.host = host
@@ -37,7 +37,7 @@ class Seeker:
 
 
 async def found_by(seekers: Sequence[Seeker]) -> list[str]:
-    """Who founded, once somebody has; the others go on asking for a while."""
+    """Wait for a founder, let the others keep asking for a while, and return all founders."""
     await until(lambda: any(seeker.task.done() for seeker in seekers))
     rounds = 3 * [None]
     for _ in rounds:

@@ -1,4 +1,4 @@
-"""The consensus process' end of the pipe: batches keep their order, however they come."""
+"""The consensus process's end of the pipe: batches keep their order, however they arrive."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def feed(parent: ParentPipe, message: pipe.Message) -> None:
 
 
 def test_no_batch_in_the_slot_passes_one_that_was_just_read_from_the_pipe() -> None:
-    """The serving side may put the next one there as soon as it is told that nothing is unread."""
+    """The serving side may fill the slot as soon as it learns that the pipe has been read."""
     giver = Slot.create(64)
     taker = Slot.attach(giver.fd)
     taken: list[Proposal] = []
@@ -45,7 +45,7 @@ def test_no_batch_in_the_slot_passes_one_that_was_just_read_from_the_pipe() -> N
 
 
 def test_notes_are_lost_while_the_serving_process_reads_nothing() -> None:
-    """With digests of all entries they come with every turn of every other node, for hours."""
+    """With digests of all entries, every turn of every other node sends one, maybe for hours."""
     sent: list[bytes] = []
     transport: Any = SimpleNamespace(
         write=sent.append, get_write_buffer_size=lambda: sum(map(len, sent))

@@ -1,4 +1,4 @@
-"""What goes into the ring, in which order, when it is full and when the log begins too late."""
+"""What goes into the ring and in which order, also if it is full or the log starts too late."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def commands(*indexes: int) -> list[tuple[int, int]]:
     return [(_entry.KIND_COMMANDS, index) for index in indexes]
 
 
-LATER: list[Callable[[], None]] = []  # what is to be called in a few milliseconds
+LATER: list[Callable[[], None]] = []  # callbacks due in a few milliseconds
 
 
 @pytest.fixture
@@ -236,7 +236,7 @@ def test_a_full_ring_wakes_at_once(wakes: list[int]) -> None:
 
 
 def test_entries_that_a_read_waits_for_wake_at_once(wakes: list[int]) -> None:
-    """A read may be given an index that this node has not heard to be committed yet."""
+    """A read may get an index that this node does not yet know to be committed."""
     publisher = make(FakeRing(99), wakes)
     log = FakeLog(1, 4, origin=OWN + 1)
     publisher.add_read(1, 3, 10)
@@ -258,7 +258,7 @@ def test_where_others_wait_for_what_is_applied_everything_wakes_at_once(wakes: l
 def test_a_snapshot_is_named_until_it_is_loaded_and_no_other_one_meanwhile(
     wakes: list[int],
 ) -> None:
-    """Its file must be there however long the serving side stands still, and not those of many."""
+    """Its file must survive any pause of the serving side, without other files piling up."""
     ring = FakeRing(99)
     publisher = make(ring, wakes, applied=3)
     publisher.pump(12, FakeLog(11, 12, snapshot_index=10))

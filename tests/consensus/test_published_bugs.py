@@ -1,4 +1,4 @@
-"""Bugs about names and addresses that others published: the parts that need no whole node."""
+"""Bugs about names and addresses published by other projects, where no whole node is needed."""
 
 from __future__ import annotations
 
@@ -13,11 +13,10 @@ from tests.consensus.test_links import Host, message, run_with, until
 def test_rqlite_695_and_991_names_are_looked_up_at_every_connect(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Pods came back with other IPs under the same names. A name had been resolved once, and its IP
-    was what the cluster remembered (695), so restarted nodes called dead addresses for ever; with
-    stable names it should have been enough that a name points elsewhere (991).
-    """
-    where = {"n2.example": "127.0.0.9"}  # nobody is there
+    """Pods came back with new IPs under the same names. The cluster had resolved each name once and
+    remembered its IP (695), so restarted nodes dialled dead addresses forever. With stable names,
+    pointing a name elsewhere should have been enough (991)."""
+    where = {"n2.example": "127.0.0.9"}  # nothing listens there
     asked: list[str] = []
     real = socket.getaddrinfo
 

@@ -1,4 +1,4 @@
-"""`pyraft-fast recover`: one node's files become a cluster of one, wholly or not at all."""
+"""`pyraft-fast recover` turns one node's files into a cluster of one, atomically."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ SEGMENT = 64 * KIB
 
 
 def entry_of(index: int) -> Entry:
-    """Five memberships, then commands of three origins, two of them in each."""
+    """Return the entry at `index`: five memberships, then two commands each from three origins."""
     if index <= len(HISTORY):
         return Entry.make(KIND_CONFIG, index, 1, index * 1000, HISTORY[index - 1].encode())
     payload = packb([0, "set", f"key{index}", "value", 0, "incr", "count"])
@@ -81,7 +81,7 @@ def opened(folder: str, disk: Disk = OS_DISK) -> tuple[Wal, HardState, int]:
 
 
 def check_new(folder: str, disk: Disk = OS_DISK, base: int = 0) -> None:
-    """Every entry of old is there, all are committed, and the one member is this node."""
+    """Check that all old entries are there and committed, and that this node is the only member."""
     wal, state, start = opened(folder, disk)
     entries = wal.read(base + 1, wal.last + 1, 10**9)
     assert wal.last == LAST + 3  # this node, then without 2, then without 3
@@ -121,7 +121,7 @@ class Terminal(io.StringIO):
         return True
 
 
-# What comes of it
+# The result
 
 
 def test_every_entry_stays_and_the_node_is_alone(tmp_path: Path) -> None:
@@ -174,7 +174,7 @@ def test_it_starts_and_leads_alone_and_others_can_replay_its_log(tmp_path: Path)
     newcomer = RaftLog(found.wal, 1, 0)
     newcomer.set_base_membership(Membership(NEW))
     for entry in found.wal.read(1, LAST + 4, 10**9):
-        newcomer.append(entry)  # holds every membership against the one before
+        newcomer.append(entry)  # checks each membership against the previous one
     assert newcomer.membership.members == (ME,)
     found.wal.close()
 
@@ -201,7 +201,7 @@ def make_survivor(membership: Membership) -> rescue.Survivor:
 
 
 class Folders(FakeDisk):
-    """A fake disk with folders: each is listed, and made durable, by itself."""
+    """A fake disk with folders, each of which is listed and synced separately."""
 
     def listdir(self, folder: str) -> list[str]:
         if self.dead:
@@ -228,7 +228,7 @@ class Folders(FakeDisk):
 
 
 def no_folder(path: str) -> None:
-    """Folders need not be made on a fake disk."""
+    """Do nothing, because a fake disk needs no folders created."""
 
 
 def prepared(seed: int, with_snapshot: bool) -> Folders:
@@ -250,7 +250,7 @@ def attempt(disk: Folders) -> None:
 @pytest.mark.parametrize("with_snapshot", [False, True])
 @pytest.mark.parametrize("seed", range(4))
 def test_power_lost_at_every_step(seed: int, with_snapshot: bool) -> None:
-    """Old, or on the way with a mark that says so, or new; and a second try gets there."""
+    """The files are old, new, or marked as in progress. A second attempt finishes the job."""
     whole = prepared(seed, with_snapshot)
     begun = whole.steps
     before = rescue.examine("/f", NID, whole)
@@ -338,7 +338,7 @@ def test_a_node_does_not_start_between_old_files_and_new(tmp_path: Path) -> None
 
 
 def test_what_is_finished_needs_no_name_where_no_log_lies(tmp_path: Path) -> None:
-    """The old log is out and the new one not yet in."""
+    """The old log has been moved out, and the new one has not been moved in yet."""
     write_log(str(tmp_path))
 
     class Stuck(type(OS_DISK)):  # type: ignore[misc]
@@ -356,7 +356,7 @@ def test_what_is_finished_needs_no_name_where_no_log_lies(tmp_path: Path) -> Non
     check_new(str(tmp_path))
 
 
-# What it says and refuses
+# Messages and refusals
 
 
 def test_a_node_that_was_stopped_for_wrong_data_is_no_choice_unseen(tmp_path: Path) -> None:

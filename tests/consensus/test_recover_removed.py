@@ -1,4 +1,4 @@
-"""`pyraft-fast recover` of a node that had been removed: nobody may take it for removed again."""
+"""`pyraft-fast recover` on a removed node: it must never be treated as removed again."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ OUT = HISTORY[-1].with_removed(NID)
 
 
 def write_removal(folder: str) -> None:
-    """Its log goes on behind its removal, as that of a leader that removes itself does."""
+    """Write a log that continues past the node's removal, as when a leader removes itself."""
     write_log(folder)
     wal, _ = Wal.open(folder, NID, segment_bytes=SEGMENT)
     later = OUT.with_removed("2")

@@ -1,4 +1,4 @@
-"""From files to a core: what a node finds again after a crash, and where it refuses to go on."""
+"""From files to a core: what a node recovers after a crash, and when it refuses to start."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def settings(tmp_path: Path) -> Settings:
 
 
 def write_log(settings: Settings, terms: list[int], hard: HardState) -> None:
-    """Entries of these terms, each stamped with a thousand times its index."""
+    """Write entries of these terms, each with a time of 1000 times its index."""
     wal, _ = Wal.open(
         settings.folder,
         "1",
@@ -68,11 +68,11 @@ def test_a_log_goes_on_where_it_stopped(settings: Settings) -> None:
 
 
 def test_a_torn_end_is_reported_by_a_node_without_a_snapshot_too(settings: Settings) -> None:
-    """Whether a log is blank is looked up first; that once cut the end off without a word."""
+    """The node first checks whether the log is blank, which must not silently cut off the end."""
     write_log(settings, [1, 1, 2], HardState(3, "2", 2))
     wal, _ = Wal.open(settings.folder, "1", segment_bytes=settings.segment_bytes)
     records = [Entry.make(NOOP, n, 3, n * 1000, b"").record for n in range(4, 24)]
-    wal.append(HardState(3, "2", 2), records)  # and then the machine stops, before it was synced
+    wal.append(HardState(3, "2", 2), records)  # the machine then stops before the sync
     path = max(Path(settings.folder).glob("*.log"))
     data = path.read_bytes()
     kept = len(data.rstrip(b"\0")) // SECTOR_BYTES * SECTOR_BYTES
@@ -139,7 +139,7 @@ def test_a_damaged_newest_snapshot_is_passed_over_where_the_log_joins_the_older(
 
 
 def write_all(settings: Settings) -> None:
-    """A log, and more snapshots of it than are kept."""
+    """Write a log, and more snapshots of it than are kept."""
     write_log(settings, [1] * 12, HardState(1, "", 12))
     for index in (2, 4, 6, 8):
         write_file(settings, index, 1, index * 1000)
@@ -150,7 +150,7 @@ def snapshots_of(settings: Settings) -> list[int]:
 
 
 def test_what_crashes_left_of_snapshots_goes_at_the_next_start(settings: Settings) -> None:
-    """A writer outlives a node that is killed, and the node never hears of its file."""
+    """A snapshot writer outlives its killed node, which never learns of the file."""
     write_all(settings)
     _, found = recovered(settings)
     assert snapshots_of(settings) == [6, 8]

@@ -1,4 +1,4 @@
-"""Pending batches are asked for again, but not behind copies that are on their way."""
+"""Pending batches are requested again, but not while earlier copies are still in flight."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyraft_fast.consensus.resending import UNSENT_BYTES_MAX, WAIT_SECONDS, Rese
 
 
 class Scene:
-    """A leader to which `queued` bytes are on their way, and timers fired by hand."""
+    """A leader with `queued` bytes in flight to it, and timers that the test fires."""
 
     def __init__(self) -> None:
         self.queued = 0

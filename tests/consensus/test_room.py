@@ -1,4 +1,4 @@
-"""What is done when the disk gets short of room, and when a node gives up."""
+"""What a node does when the disk runs low on space, and when it gives up."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Still:
 
 
 class World:
-    """A disk, a log and a driver, by numbers alone: MiB that are free, in the log, in snapshots."""
+    """A disk, a log and a driver, reduced to numbers: the MiB free, in the log and in snapshots."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, free: int, log: int, newest: int) -> None:
         self.free, self.log, self.newest, self.written = free, log, newest, 0
@@ -67,7 +67,7 @@ class World:
         return self.now
 
     def run_in_executor(self, _: None, measure: Callable[..., object], *facts: object) -> Any:
-        """At once."""
+        """Run the job at once."""
         done = asyncio.Future(loop=cast(asyncio.AbstractEventLoop, Still()))
         done.set_result(measure(*facts))
         return SimpleNamespace(add_done_callback=lambda told: told(done))
@@ -106,7 +106,7 @@ def make(monkeypatch: pytest.MonkeyPatch) -> Make:
         (400, 100, 1, 0),
         (190, 180, 1, 1),
         (190, 10, 180, 0),  # too little log for another snapshot
-        (50, 300, 1, 1),  # it may fit all the same
+        (50, 300, 1, 1),  # it may still fit
     ],
 )
 def test_a_snapshot_is_asked_for_before_there_is_no_room_for_it(

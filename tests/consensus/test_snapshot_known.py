@@ -1,4 +1,4 @@
-"""Which snapshot a node goes by: one that is there, and all of which it knows."""
+"""A node relies only on a snapshot whose file exists and whose metadata it fully knows."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.core.single import members
 
 
 def with_driver(folder: Path, test: Callable[[Bench], Any]) -> None:
-    """Run `test` on a node alone that leads and has committed its first entry."""
+    """Run `test` on a single node that leads and has committed its first entry."""
 
     async def main() -> None:
         bench = Bench(folder, voters=1)
@@ -28,14 +28,14 @@ def with_driver(folder: Path, test: Callable[[Bench], Any]) -> None:
 
 
 def finished(folder: Path, index: int) -> str:
-    """The path of a snapshot of everything up to `index`, whose file is there."""
+    """Create the file of a snapshot up to `index`, and return its path."""
     path = snapshot_path(str(folder), "1", 1000, index)
     Path(path).touch()
     return path
 
 
 async def committed(bench: Bench, count: int) -> None:
-    """So many more entries, on disk and committed."""
+    """Write and commit `count` more entries."""
     log = bench.driver.raft.log
     for number in range(count):
         bench.propose(log.last + number, 10)
@@ -49,7 +49,7 @@ def offer(index: int, term: int) -> Offer:
 
 
 def test_one_that_came_too_late_is_known_all_the_same(tmp_path: Path) -> None:
-    """It takes the place of an older one, which is deleted when two newer ones are there."""
+    """It replaces an older snapshot, which is deleted once two newer ones exist."""
 
     async def test(bench: Bench) -> None:
         driver = bench.driver
@@ -82,8 +82,8 @@ def test_a_leader_names_none_that_it_does_not_know_to_be_committed(tmp_path: Pat
 
 
 def test_one_of_an_entry_that_the_log_has_lost_is_not_known_yet(tmp_path: Path) -> None:
-    """After a restart the log may end before what the serving side has applied: who belonged to the
-    cluster there stands in what is missing."""
+    """After a restart, the log may end before what the serving side has applied. The membership at
+    that index is then in the missing entries."""
 
     async def test(bench: Bench) -> None:
         driver, log = bench.driver, bench.driver.raft.log

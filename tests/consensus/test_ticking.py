@@ -1,4 +1,4 @@
-"""Ticks follow time while the loop runs, and do not burst after it stood still."""
+"""Ticks follow time while the loop runs, and do not come in a burst after a stall."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_a_process_that_is_always_late_still_ticks() -> None:
 def test_a_lease_ends_before_the_shortest_promise_of_a_clock_that_is_a_fifth_faster(
     ticks: int,
 ) -> None:
-    """A follower that was busy hears a heartbeat, then finds its timer late, and counts on."""
+    """A busy follower hears a heartbeat, then finds that its timer is late, and catches up."""
     heard = STALL_TICKS * 0.01 - 0.0001
     counter = TickCounter(0.01, 0.0)
     now, counted = heard, counter.due(heard)

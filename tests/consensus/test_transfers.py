@@ -1,6 +1,6 @@
-"""Snapshots between two nodes over a link that breaks: they go on where they stopped.
+"""Snapshot transfers between two nodes resume where they stopped when the link breaks.
 
-Sender and receiver as they are, with real files; the link between them is the test's.
+The sender, the receiver and the files are real. The link between them is a fake.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from pyraft_fast.errors import ProtocolError
 from pyraft_fast.storage.snapshot import Meta, snapshot_path, write_snapshot
 from tests.core.single import members
 
-CHUNK = 1000  # bytes: small ones make many of them
+CHUNK = 1000  # bytes; small, so that there are many chunks
 INDEX, TERM = 50, 3
 MEMBERSHIP = members().encode()
 
@@ -50,11 +50,11 @@ def make_file(folder: Path, index: int = INDEX, items: int = 400) -> SnapshotFil
 
 
 class Pair:
-    """The sender of node 1 and the receiver of node 2, with a link that can break between them.
+    """The sender of node 1 and the receiver of node 2, joined by a link that can break.
 
-    `cut_after` chunks the link loses everything, which its ends notice some time later; `spoil` may
-    change a frame on its way. Chunks are noted as (offset, bytes) where they are sent and where
-    they are received.
+    After `cut_after` chunks the link loses everything, which its ends notice some time later.
+    `spoil` may change a frame in transit. Chunks are recorded as (offset, bytes) when sent and when
+    received.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -63,9 +63,9 @@ class Pair:
         self.pool = ThreadPoolExecutor(1)
         self.is_up = True
         self.is_losing = False
-        self.is_mute = False  # the receiver's own link, which its answers take, is down
+        self.is_mute = False  # the receiver's own link, which carries its answers, is down
         self.cut_after = -1
-        self.answers_max = 1_000_000  # so many are delivered, later ones are held
+        self.answers_max = 1_000_000  # answers beyond this many are held
         self.held: list[bytes] = []
         self.spoil: Callable[[bytearray], None] = lambda frame: None
         self.sent: list[tuple[int, int]] = []
@@ -87,7 +87,7 @@ class Pair:
         return host
 
     def start_receiver(self) -> None:
-        """As when node 2 starts: what lies in its folder is all it knows."""
+        """Start node 2, which knows only what is in its folder."""
         self.receiver = SnapshotReceiver(
             self._host("2"), self._to_sender, self.pool, str(self.folder), self._done, self._commit
         )
@@ -126,12 +126,12 @@ class Pair:
         return self.is_up
 
     async def cut(self) -> None:
-        """The link is noticed to be down: a window is lost, and what arrived is worked off."""
+        """Report the link as down, once a window is lost and all that arrived is processed."""
         await until(lambda: self.is_losing)
         await until(lambda: self.answers == self.offers + len(self.received))
         window_end = self.states[-1][1] + CHUNKS_IN_FLIGHT_MAX * CHUNK
         await until(lambda: sum(self.sent[-1]) == window_end)
-        await asyncio.sleep(0)  # what is under way comes, and is lost; later it would be taken
+        await asyncio.sleep(0)  # lose what is in flight now; later it would be delivered
         self.is_up = False
 
     def _to_sender(self, nid: str, parts: Sequence[bytes]) -> bool:
@@ -155,7 +155,7 @@ class Pair:
                 continue
             try:
                 self.receiver.chunk("1", frame)
-            except ProtocolError as error:  # the link it came by is cut for that
+            except ProtocolError as error:  # this cuts the link that carried it
                 self.refused.append(str(error))
                 self.is_losing = True
                 return
@@ -194,7 +194,7 @@ async def until(condition: Callable[[], object]) -> None:
 
 
 def run(folder: Path, test: Callable[[Pair, SnapshotFile], Coroutine[None, None, None]]) -> None:
-    """A test on a fresh pair and a snapshot of node 1."""
+    """Run a test with a fresh pair and a snapshot of node 1."""
 
     async def main() -> None:
         pair = Pair(folder / "n2")
@@ -215,7 +215,7 @@ def carried(chunks: list[tuple[int, int]]) -> int:
 
 
 def check_installed(pair: Pair, file: SnapshotFile) -> None:
-    """Once, under its name, byte by byte what was offered, and nothing else lies there."""
+    """Check that the offered file was installed once, intact, under its name, and is alone."""
     ((offer, path),) = pair.installed
     assert offer.place == (file.index, TERM)
     assert Path(path).read_bytes() == Path(file.path).read_bytes()
@@ -238,7 +238,7 @@ def test_every_byte_is_sent_once_with_a_few_chunks_in_flight(tmp_path: Path) -> 
 
 def test_a_receiver_that_does_not_answer_is_sent_a_window_and_no_more(tmp_path: Path) -> None:
     async def test(pair: Pair, file: SnapshotFile) -> None:
-        pair.answers_max = 1  # that to the offer
+        pair.answers_max = 1  # the answer to the offer
         pair.sender.start("2", file)
         await until(lambda: len(pair.received) == CHUNKS_IN_FLIGHT_MAX)
         await until(lambda: len(pair.held) == CHUNKS_IN_FLIGHT_MAX)  # each was written
@@ -295,14 +295,14 @@ def test_a_receiver_that_starts_again_goes_on_with_what_is_on_its_disk(tmp_path:
 def test_answers_that_were_lost_with_the_receivers_link_are_given_again(
     tmp_path: Path, answers: int
 ) -> None:
-    """The sender's own link stayed, so it does not offer again; it would wait for ten seconds."""
+    """The sender's link stayed up, so it does not offer again, and would wait for ten seconds."""
 
     async def test(pair: Pair, file: SnapshotFile) -> None:
         pair.is_mute = answers == 0
         pair.sender.start("2", file)
         await until(lambda: pair.answers > answers)
         pair.is_mute = True
-        if answers:  # a window is under way then, and is answered in vain
+        if answers:  # a window is then in flight, and its answers are lost
             window = CHUNKS_IN_FLIGHT_MAX * CHUNK
             await until(lambda: sum(pair.sent[-1]) == pair.states[-1][1] + window)
             await until(lambda: pair.answers == pair.offers + len(pair.sent))
@@ -319,7 +319,7 @@ def test_answers_that_were_lost_with_the_receivers_link_are_given_again(
 
 
 def test_another_snapshot_begins_at_its_beginning(tmp_path: Path) -> None:
-    """What arrived of an older one is no part of it."""
+    """Chunks received for an older snapshot are not reused."""
 
     async def test(pair: Pair, file: SnapshotFile) -> None:
         pair.cut_after = 5
@@ -364,7 +364,7 @@ def test_a_chunk_that_does_not_match_its_checksum_is_refused_and_asked_for_again
 
 
 def test_a_file_that_rotted_where_it_lay_is_never_installed(tmp_path: Path) -> None:
-    """Each chunk matches what was read; the whole does not match what was written."""
+    """Each chunk matches what was read, but the whole does not match what was written."""
 
     async def test(pair: Pair, file: SnapshotFile) -> None:
         path = Path(file.path)
@@ -394,7 +394,7 @@ def test_a_file_that_rotted_where_it_lay_is_never_installed(tmp_path: Path) -> N
 def held_check(
     monkeypatch: pytest.MonkeyPatch,
 ) -> tuple[threading.Event, threading.Event]:
-    """Verifying a whole file begins (first event) and takes until the second one is set."""
+    """Stall the check of a whole file: it sets the first event, and waits for the second."""
     began, may_end = threading.Event(), threading.Event()
     finish = snapshots.PartialSnapshot.finish
 
@@ -471,7 +471,7 @@ def test_an_offer_without_a_membership_is_refused_before_anything_is_sent(tmp_pa
 
 
 def test_a_file_that_gets_shorter_ends_its_transfer(tmp_path: Path) -> None:
-    """By a line that names it, not by silence, nor by asking for the rest again and again."""
+    """It ends with a log line that names the file, instead of hanging or retrying forever."""
 
     async def test(pair: Pair, file: SnapshotFile) -> None:
         pair.answers_max = 3

@@ -1,4 +1,4 @@
-"""Files from the past and copies of files in use are told by what others have seen."""
+"""Peers detect rolled-back files, and copies of files in use, from what they have seen."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from pyraft_fast.consensus.witness import START_MAX, Witness, number_of_start
 from pyraft_fast.core.raft import Raft
 from tests.core.single import accept, lead, obey, raft_of
 
-HOME, AWAY = "host2:1", "away:1"  # the first is where the membership has node 2
+HOME, AWAY = "host2:1", "away:1"  # HOME is node 2's address in the membership
 NEVER, NOW = 99.0, 0.01
 
 
@@ -46,7 +46,7 @@ def code(
     silence: float = NOW,
     incarnation: int = 2,
 ) -> str:
-    """What a greeting of node 2 is answered; `linked` is where it has an open link from."""
+    """Return the refusal code for a greeting of node 2, which has an open link from `linked`."""
     other = caller(linked) if linked else None
     refusal = witness.judge(Hello(caller(addr, incarnation), "1", 1, life), other, silence)
     return "" if refusal is None else refusal.code
@@ -100,7 +100,7 @@ def test_a_copy_beside_the_node_is_refused_wherever_it_was_first() -> None:
 
 
 def test_a_copy_of_files_in_use_waits_for_the_other_to_fall_silent() -> None:
-    """It cannot be told from a node that moved, whose old process is gone without a word."""
+    """It looks the same as a node that moved, and whose old process vanished silently."""
     witness = witness_of()
     assert code(witness, Life(300, 200), HOME) == ""
     assert code(witness, Life(400, 300), AWAY, linked=HOME) == REFUSED_NODE

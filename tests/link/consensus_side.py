@@ -1,7 +1,7 @@
-"""The consensus process as far as it meets the serving one: its own pipe, driver and publisher.
+"""The parts of the consensus process that face the serving process: pipe, driver and publisher.
 
-`Chief` is the product's Driver over rules that are told by the test what happens in the cluster:
-who leads, what is committed, which snapshots come. There is no disk but the list of files.
+`Chief` is the product's Driver over a fake core. The test tells that core what happens in the
+cluster: who leads, what is committed and which snapshots arrive. The disk is only a list of files.
 """
 
 from __future__ import annotations
@@ -37,11 +37,11 @@ from tests.link.played import OWN, RING_SIZES, SLOT_SIZES, Cluster, Committed, F
 
 ME, PEER = "1", "2"
 MEMBERS = Membership(7)
-SEND_BYTES = 4608  # the least that a socket's buffer may have
+SEND_BYTES = 4608  # the smallest possible socket buffer
 
 
 class Log:
-    """What of the history this node has, and of how much of it it knows that it is committed."""
+    """The part of the history that this node has, and how much of it it knows to be committed."""
 
     def __init__(self, dice: Random, cluster: Cluster, first: int, last: int, commit: int) -> None:
         self.dice = dice
@@ -68,7 +68,7 @@ class Log:
 
 
 class Rules:
-    """In the place of Raft: what the test says has happened."""
+    """Stands in for Raft, and reports what the test says has happened."""
 
     def __init__(self, log: Log) -> None:
         self.log = log
@@ -78,7 +78,7 @@ class Rules:
         )
         self.progress: dict[str, Any] = {}
         self.clock_ms = self.steady_ms = 0
-        self.proposed: list[Proposal] = []  # by this node as the leader, not committed
+        self.proposed: list[Proposal] = []  # proposed by this node as leader, not yet committed
         self.reads: list[int] = []
         self.answered: set[int] = set()
         self.work = Work(0)
@@ -94,7 +94,7 @@ class Rules:
         return work
 
     def changed(self) -> None:
-        """Who leads, or whether it takes batches, is another now."""
+        """Report a change of the leader, or of whether it accepts batches."""
         role = "leader" if self.is_leader else "follower" if self.leader else "candidate"
         accepts = self.is_leader and self.accepts
         self.work.role_change = SoftState(role, self.election, self.leader, accepts)
@@ -114,7 +114,7 @@ class Rules:
         self.log.first = max(self.log.first, min(index, self.log.commit) + 1)
 
     def step(self, message: Any) -> None:
-        """A snapshot, as `core.following.install_snapshot` takes it."""
+        """Install a snapshot, as `core.following.install_snapshot` does."""
         log, index = self.log, message.index
         if self.is_leader or index <= log.commit:
             return
@@ -179,8 +179,8 @@ class Chief(Driver):
         self._waiters = []
         self._resending = Resending(rules, links, process.parent, loop)
         self.offered: dict[tuple[int, int], bytes] = {}
-        self.newest = 0  # batch
-        self.may_miss = process.node.dropped  # some came before there was a driver
+        self.newest = 0  # the newest batch number
+        self.may_miss = process.node.dropped  # batches arrived before there was a driver
         self.wake()
 
     def _tail(self, index: int) -> int:
@@ -190,7 +190,7 @@ class Chief(Driver):
         return False
 
     def propose(self, proposal: Proposal) -> None:
-        """Batches come in order, and a copy is a copy."""
+        """Check that batches arrive in order, and that a resent batch is unchanged."""
         key = proposal.start, proposal.batch
         assert self.offered.setdefault(key, proposal.payload) == proposal.payload
         assert proposal.batch <= self.newest + 1 or self.may_miss
@@ -200,7 +200,7 @@ class Chief(Driver):
     # What happens in the cluster
 
     def commit_proposed(self, count: int, batches: Any) -> None:
-        """So many of those batches become entries."""
+        """Commit the first `count` of `batches`."""
         for _ in range(min(count, len(batches))):
             each = batches.popleft() if isinstance(batches, deque) else batches.pop(0)
             self.rules.log.cluster.commit(
@@ -210,7 +210,8 @@ class Chief(Driver):
             self.rules.log.last = self.rules.log.cluster.last
 
     def elect(self, leader: str, accepts: bool) -> None:
-        """Another term: what was under way is committed up to some place, and lost behind it."""
+        """Start a new term. A prefix of the batches in flight is committed, and the rest is
+        lost."""
         rules = self.rules
         for batches in (rules.proposed, self.peer.sent):
             self.commit_proposed(self.dice.randint(0, len(batches)), batches)
@@ -223,14 +224,14 @@ class Chief(Driver):
         self.wake()
 
     def open_up(self, accepts: bool) -> None:
-        """This node, as the leader, takes batches, or no longer."""
+        """Set whether this node, as leader, accepts batches."""
         if self.rules.is_leader and self.rules.accepts != accepts:
             self.rules.accepts = accepts
             self.rules.changed()
             self.wake()
 
     def link(self, is_there: bool) -> None:
-        """The link opens, or breaks in the middle of what was sent."""
+        """Open the link, or break it partway through what was sent."""
         if is_there == self.peer.is_there:
             return
         self.peer.is_there = is_there
@@ -242,7 +243,7 @@ class Chief(Driver):
             self.link_down(PEER)
 
     def peer_takes(self, count: int, may_refuse: bool) -> None:
-        """The leader elsewhere gets some batches; it may have no room for one."""
+        """Deliver batches to the remote leader, which may have no room for one."""
         for _ in range(min(count, len(self.peer.sent))):
             if may_refuse and self.dice.random() < 0.1:
                 self.peer.sent.popleft()
@@ -253,14 +254,14 @@ class Chief(Driver):
                 self.commit_proposed(1, self.peer.sent)
 
     def hear_commit(self, index: int) -> None:
-        """The node hears that everything up to `index` is committed, and has it."""
+        """Tell the node that everything up to `index` is committed, and give it those entries."""
         log = self.rules.log
         log.last = max(log.last, index)
         log.commit = max(log.commit, index)
         self.wake()
 
     def answer_reads(self, may_fail: bool) -> None:
-        """The rounds of all reads that wait are over."""
+        """Finish the rounds of all waiting reads."""
         rules = self.rules
         reads, rules.reads = rules.reads, []
         rules.answered.update(reads)
@@ -273,16 +274,16 @@ class Chief(Driver):
         self.wake()
 
     def receive_snapshot(self, index: int, files: Files) -> None:
-        """A whole snapshot of another node is there, needed or not."""
+        """Receive a complete snapshot from another node, whether or not it is needed."""
         while files.pruned():
-            pass  # on the same thread, before
+            pass  # earlier prunes run first on the same thread
         term = self.rules.log.cluster.history[index - 1].term
         offer = Offer(index, term, 0, 1, MEMBERS.encode())
         self._snapshot_received(PEER, offer, files.add(index))
 
 
 class Half(Node):
-    """The node, as the pipe knows it."""
+    """The node, as the pipe sees it."""
 
     def __init__(self, parent: Any, publisher: Publisher) -> None:
         self._driver: Any = None
@@ -299,14 +300,14 @@ class Half(Node):
 
 
 class Pipe(ParentPipe):
-    """This process' end of the pipe; what would end the process fails the test."""
+    """This process's end of the pipe. A fatal error fails the test."""
 
     def fatal(self, error: BaseException) -> None:
         raise AssertionError(f"the node stops: {error}") from error
 
 
 class Process:
-    """One life of the consensus process. It is also what `start_child` returns."""
+    """One run of the consensus process. It also stands in for what `start_child` returns."""
 
     pid = 1
 
@@ -344,11 +345,11 @@ class Process:
 
     @property
     def slot(self) -> Any:
-        """The giving half, for the serving process' object; the driver has the other one."""
+        """The serving process's half of the slot. The driver has the other half."""
         return self.given_slot
 
     def run(self) -> None:
-        """The files are read: the node is a running member."""
+        """Finish reading the files, which makes the node a running member."""
         if self.chief is None and self.is_alive and self.parent._served is not None:
             path, index = self.files.newest()
             found = SnapshotFile(path, index, 1, 0, MEMBERS.encode()) if index else None
@@ -360,7 +361,7 @@ class Process:
                 self.publisher.begin(self.node._applied, OWN)
 
     def step(self) -> bool:
-        """One callback, one timer or one descriptor."""
+        """Run one callback, timer or descriptor."""
         if not self.is_alive:
             return False
         if self.dice.random() < 0.1 and self.loop.fire(self.dice):
@@ -392,7 +393,7 @@ class Process:
         if not self.out:
             self.loop.remove_writer(self.link.fileno())
 
-    # As the serving side holds it
+    # The interface that the serving side uses
 
     def wait(self, _: float) -> int:
         return 0
@@ -401,7 +402,7 @@ class Process:
         return "killed"
 
     def kill(self) -> None:
-        """The end, at any place between two steps."""
+        """End the process, between any two steps."""
         if self.is_alive:
             self.is_alive = False
             self.link.close()

@@ -1,7 +1,7 @@
-"""What belongs to the operating system and to the rest of the cluster, played from one seed.
+"""Seeded fakes for the operating system and the rest of the cluster.
 
-A loop whose callbacks, timers and descriptors are served one at a time, by whoever drives it; the
-history of the cluster, of which a node hears bit by bit; the files of snapshots on its disk.
+`Loop` runs callbacks, timers and descriptors one at a time, when the test says so. `Cluster` is the
+committed history, which a node learns bit by bit. `Files` are the snapshots on its disk.
 """
 
 from __future__ import annotations
@@ -17,16 +17,16 @@ from pyraft_fast import _entry
 from pyraft_fast._ring import SIZE_MIN
 from pyraft_fast.limits import SNAPSHOTS_KEPT
 
-OWN = 9  # the incarnation of the node in question
-OTHER = 5  # of another one, whose clients write, too
+OWN = 9  # the incarnation of the node under test
+OTHER = 5  # that of another node, whose clients also write
 
 
 def idle(*_: Any, **__: Any) -> None:
-    """Does nothing, in the place of what these tests are not about."""
+    """Do nothing. Stands in for whatever these tests do not cover."""
 
 
 class Loop:
-    """As much of an event loop as is used here. Nothing runs by itself."""
+    """The part of an event loop that these tests use. Nothing runs by itself."""
 
     def __init__(self) -> None:
         self.soon: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
@@ -59,7 +59,7 @@ class Loop:
         self.writers.pop(fd, None)
 
     def turn(self) -> bool:
-        """Run the oldest callback; False: there is none."""
+        """Run the oldest callback. Return False if there is none."""
         if not self.soon:
             return False
         function, arguments = self.soon.popleft()
@@ -67,7 +67,7 @@ class Loop:
         return True
 
     def fire(self, dice: Random) -> bool:
-        """Let one timer be due; False: there is none."""
+        """Fire a random timer. Return False if there is none."""
         if not self.timers:
             return False
         timer = self.timers.pop(dice.randrange(len(self.timers)))
@@ -75,7 +75,7 @@ class Loop:
         return True
 
     def poll(self, dice: Random) -> bool:
-        """Serve one descriptor that is ready; False: none is."""
+        """Serve one ready descriptor. Return False if there is none."""
         ready, free, _ = select.select(list(self.readers), list(self.writers), [], 0)
         calls = [self.readers[fd] for fd in ready] + [self.writers[fd] for fd in free]
         if calls:
@@ -93,13 +93,13 @@ class Committed(NamedTuple):
 
 
 class Session(NamedTuple):
-    """Which batch took effect last."""
+    """The last batch that took effect."""
 
     start: int
     batch: int
 
     def after(self, start: int, batch: int) -> Session:
-        """Behind a batch of this origin: the same, where it takes no effect."""
+        """Return the session after a batch of this origin, or `self` if it has no effect."""
         is_next = start == self.start and batch == self.batch + 1
         return Session(start, batch) if is_next or (start > self.start and batch == 1) else self
 
@@ -111,7 +111,7 @@ class Cluster:
         self.dice = dice
         self.ring_bytes = ring_bytes
         self.history: list[Committed] = []
-        self.sessions: list[Session] = [Session(0, 0)]  # of OWN, behind each entry
+        self.sessions: list[Session] = [Session(0, 0)]  # OWN's session after each entry
 
     @property
     def last(self) -> int:
@@ -119,7 +119,7 @@ class Cluster:
         return len(self.history)
 
     def commit(self, origin: int, start: int, batch: int, count: int, payload: bytes) -> None:
-        """One more entry."""
+        """Commit one more entry."""
         index = self.last + 1
         term = 1 + index // 7
         record = _entry.seal(
@@ -130,7 +130,7 @@ class Cluster:
         self.sessions.append(own.after(start, batch) if origin == OWN else own)
 
     def commit_foreign(self, count: int) -> None:
-        """Entries of others: mostly small, some of several times the ring's size."""
+        """Commit other nodes' entries. Most are small, and some are several times the ring."""
         for _ in range(count):
             size = self.dice.choice((0, 8, 60, 300, self.ring_bytes // 4, self.ring_bytes // 4))
             size += self.dice.randrange(-size // 8, 70) if size else 0
@@ -140,32 +140,32 @@ class Cluster:
 
 
 class Files:
-    """Names of the finished snapshots on a node's disk, and who deletes them."""
+    """The names of the finished snapshots on a node's disk, and their pruning."""
 
     def __init__(self, dice: Random) -> None:
-        self.folder = "/" + "f" * dice.choice((1, 300, 900, 3000))  # records that name it are long
+        self.folder = "/" + "f" * dice.choice((1, 300, 900, 3000))  # makes long records
         self.there: dict[str, tuple[int, int]] = {"": (0, 0)}  # index and age; "": the empty data
         self.ages = 0
-        self.pruning: deque[tuple[str, ...]] = deque()  # on the thread for snapshots
+        self.pruning: deque[tuple[str, ...]] = deque()  # jobs for the snapshot thread
 
     def add(self, index: int) -> str:
-        """A finished file of everything up to `index`."""
+        """Add a finished snapshot up to `index`, and return its path."""
         self.ages += 1
         path = f"{self.folder}/{index}-{self.ages}"
         self.there[path] = (index, self.ages)
         return path
 
     def newest(self) -> tuple[str, int]:
-        """Path and index of what a restart finds."""
+        """Return the path and index of the snapshot that a restart would find."""
         path = max(self.there, key=lambda each: self.there[each])
         return path, self.there[path][0]
 
     def prune(self, *besides: str) -> None:
-        """Of SnapshotReceiver: the thread does it some time later."""
+        """Queue a prune for the snapshot thread, as SnapshotReceiver does."""
         self.pruning.append(besides)
 
     def pruned(self) -> bool:
-        """The thread gets to it; False: there is nothing to do."""
+        """Run the oldest queued prune. Return False if there is none."""
         if not self.pruning:
             return False
         besides = self.pruning.popleft()

@@ -1,7 +1,7 @@
-"""The serving process as far as it meets the other one: its own drain, its own child object.
+"""The parts of the serving process that face consensus: its real drain and child object.
 
-`Server` is the product's Shard without clients: records are compared instead of applied, and
-batches are made up. Loading a snapshot takes as many turns as the dice say.
+`Server` is the product's Shard without clients. It compares records instead of applying them, and
+makes up its batches. Loading a snapshot takes a random number of turns.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Proposals:
         self.resent_after = -1
 
     def propose(self, payload: bytes) -> None:
-        """One more batch, if it may be sent."""
+        """Propose one more batch, if one may be sent."""
         if self.start == 0 or len(self.sent) == PENDING_MAX:
             return
         batch = Batch(self.next_number, payload)
@@ -54,7 +54,7 @@ class Proposals:
         self.growing = batch if grows else None
 
     def grow(self, payload: bytes) -> None:
-        """More commands for the newest batch, if it takes them."""
+        """Add a command to the newest batch, if that can still grow."""
         batch = self.growing
         if batch is None:
             return
@@ -70,7 +70,7 @@ class Proposals:
             self.sink.propose(self.start, batch.number, batch.count, batch.payload)
 
     def applied(self, number: int, payload: bytes) -> None:
-        """An entry took effect: it must be the oldest batch, as it was sent."""
+        """Check that an entry that took effect is the oldest batch, exactly as it was sent."""
         batch = self.sent.popleft()
         assert (batch.number, batch.payload) == (number, payload)
 
@@ -90,7 +90,7 @@ class Proposals:
         self.growing = None
 
     def set_serving(self, serving: bool) -> None:
-        """Whoever sends while nobody leads loses what it sent, and is told to send again."""
+        """Do nothing. A batch sent without a leader is lost, and requested again later."""
 
     def drop_session(self) -> None:
         self.start = 0
@@ -99,7 +99,7 @@ class Proposals:
 
 
 class Applier:
-    """Compares what comes with what was committed: each entry once, in order, to the last byte."""
+    """Checks records against the committed history: each entry once, in order, byte for byte."""
 
     def __init__(self, dice: Random, cluster: Cluster, files: Files, own: Proposals) -> None:
         self.dice = dice
@@ -138,7 +138,7 @@ class Applier:
             self.answered.add(head.batch)
 
     def take_effect(self, head: Any, payload: bytes) -> None:
-        """The rule of sessions."""
+        """Apply the session rule to a batch."""
         before, self.session = self.session, self.session.after(head.start, head.batch)
         is_mine = head.start == self.own.start
         if self.session is not before:
@@ -160,7 +160,7 @@ class Applier:
 
 
 class NoStandstill:
-    """Every command is known."""
+    """A standstill that never happens, because every command is known."""
 
     is_fetching = False
     end = staticmethod(idle)
@@ -170,14 +170,14 @@ class NoStandstill:
 
 
 class Nobody:
-    """Nobody waits."""
+    """An empty set of waiting clients."""
 
     waiters = ()
     all_touched = staticmethod(idle)
 
 
 class Saved:
-    """Snapshots are written by somebody else."""
+    """Stands in for snapshot saving, which the test does itself."""
 
     writer = SimpleNamespace(measure=idle)
     ask = write_if_due = staticmethod(idle)
@@ -241,12 +241,12 @@ class Server(Shard):
         self.role = self._said = NO_ROLE
         self.cluster = 0
         self._fatal = None
-        self._barrier = quiet  # pending for ever: no client here waits for it
+        self._barrier = quiet  # stays pending; no client here waits for it
         self._taken = deque()
         self._loading = self._after_load = None
         self._drain_soon, self.settle_soon = Soon(loop, self.drain), Soon(loop, self.settle)
         self.is_stopping = self.is_current = False
-        self.writing: deque[tuple[int, int]] = deque()  # snapshots of its own
+        self.writing: deque[tuple[int, int]] = deque()  # its own snapshots in progress
         self.contexts = 0
         self._start_consensus()
 
@@ -254,10 +254,10 @@ class Server(Shard):
         raise AssertionError(f"the node stops: {text}")
 
     def pass_by(self) -> None:
-        """Nobody listens."""
+        """Do nothing, because there are no listeners."""
 
     def note(self, text: str) -> None:
-        """Nobody looks at what this node shows."""
+        """Do nothing, because no test reads this node's status."""
 
     def _apply_failed(self, error: Exception) -> None:
         raise error
@@ -266,18 +266,18 @@ class Server(Shard):
         self._said = self.role = now
 
     def arm(self) -> None:
-        """Nobody waits for so long here that it would be given up."""
+        """Do nothing, because requests never time out here."""
 
     def _again(self, _: str) -> None:
         self.played.call_later(0, self._start_consensus)
 
     @property
     def is_loading(self) -> bool:
-        """Whether a snapshot is on its way into the data."""
+        """Whether a snapshot is being loaded."""
         return self._loading is not None
 
     def step(self) -> bool:
-        """One callback, or one descriptor, of a process that is slow or quick by chance."""
+        """Run one callback or descriptor, at a random speed."""
         shard_module.SLICE_SECONDS = self.dice.choice((-1.0, -1.0, 10.0))  # type: ignore[misc]
         shard_module.TAKE_BYTES = self.dice.choice((1, 200, 5000))  # type: ignore[misc]
         if self.dice.random() < 0.5:
@@ -285,19 +285,19 @@ class Server(Shard):
         return self.played.poll(self.dice) or self.played.turn()
 
     def ask(self) -> None:  # type: ignore[override]
-        """A read wants its index."""
+        """Ask for a read index."""
         if self.consensus is not None and self.own.start:
             self.contexts += 1
             self.applier.asked.add(self.contexts)
             self.read(self.contexts, False)
 
     def begin_snapshot(self) -> None:
-        """The data as they are now are written by somebody else."""
+        """Start a snapshot of the current data."""
         if not self.is_loading and self.applier.index > self.saving.index and not self.writing:
             self.writing.append((self.applier.index, self.applier.term))
 
     def finish_snapshot(self) -> None:
-        """That file is durable."""
+        """Report that the snapshot in progress is durable."""
         if self.writing:
             index, term = self.writing.popleft()
             self.saving.known(index)

@@ -1,6 +1,6 @@
 """Records, batches, snapshots and wake-ups between the two processes, in random orders.
 
-More of them: PYRAFT_FAST_LINK_SEEDS=20000 python -m pytest tests/link -n 2
+For more seeds: PYRAFT_FAST_LINK_SEEDS=20000 python -m pytest tests/link -n 2
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ PER_TEST = max(SEEDS // 20, 1)
 
 @pytest.fixture(autouse=True)
 def kept(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What runs replace is put back."""
+    """Restore the names that a run replaces."""
     for module, name in (
         (shard, "SLICE_SECONDS"), (shard, "TAKE_BYTES"), (child, "start_child"),
     ):  # fmt: skip

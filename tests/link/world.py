@@ -1,8 +1,8 @@
-"""Both processes of one node and what happens to them, in an order that a seed decides.
+"""Both processes of one node, and the events that hit them, in an order that a seed decides.
 
-Between any two steps anything may come: entries committed elsewhere, another leader, a snapshot
-of another node, the end of the consensus process, the end of both. In between, and in the end,
-both are left alone until neither has anything to do; then nothing may be left undone.
+Anything can happen between two steps: commits elsewhere, a new leader, a snapshot from another
+node, or the death of the consensus process or of both. Now and then, and at the end, both run
+undisturbed until they are idle. No work may be left over then.
 """
 
 from __future__ import annotations
@@ -51,7 +51,8 @@ class World:
         return self.process
 
     def _recover(self) -> None:
-        """What the disk has of the log: not all that was in memory, nor the newest commit."""
+        """Recover the log from disk, which may lack the last entries and the newest commit
+        index."""
         dice, log = self.dice, self.kept
         index = self.files.newest()[1]
         first = log.first
@@ -64,7 +65,7 @@ class World:
     # Actions
 
     def _weighed(self) -> list[Callable[[], object]]:
-        """Each action as often as it is to happen; how often each kind does is the run's own."""
+        """Return the actions, each repeated by its weight. The weights differ from run to run."""
         dice = self.dice
         kinds: list[tuple[int, Callable[[], object]]] = [
             (60, self.serve), (60, self.consent), (10, self.write), (8, self.grow),
@@ -101,7 +102,7 @@ class World:
         self.server.own.grow(self.dice.randbytes(self.dice.choice((1, 20, 100))))
 
     def on_chief(self, action: Callable[[Chief], object]) -> None:
-        """Of a running consensus process only."""
+        """Run `action` only if the consensus process is running."""
         if self.process.is_alive and self.process.chief is not None:
             action(self.process.chief)
 
@@ -124,7 +125,7 @@ class World:
         chief.open_up(self.dice.random() < 0.5)
 
     def fill(self, chief: Chief) -> None:
-        """This node leads and has no room, until the very turn in which it refused something."""
+        """Make this node a leader without room, until the very turn in which it refuses a batch."""
         is_open = chief.rules.accepts
         chief.open_up(False)
         for _ in range(self.dice.randrange(12)):
@@ -144,9 +145,9 @@ class World:
             chief.receive_snapshot(self.dice.randint(max(1, newest - 20), newest), self.files)
 
     def kill(self) -> None:
-        """The consensus process ends, sometimes the whole node."""
+        """Kill the consensus process, and sometimes the whole node."""
         if self.dice.random() < 0.7:
-            return  # no run is to be made of this alone
+            return  # so that kills do not dominate a run
         if self.dice.random() < 0.7:
             self.process.kill()
             return
@@ -156,7 +157,7 @@ class World:
     # Rest
 
     def rest(self) -> None:
-        """Let both go on until they sleep; then each must have done all that there is to do."""
+        """Run both processes until they sleep, then check that each has done all its work."""
         for _ in range(REST_STEPS_MAX):
             did = self.server.step()
             did = self.process.step() or did
@@ -169,7 +170,7 @@ class World:
         self.check_rest()
 
     def check_rest(self) -> None:
-        """What both sides have left undone."""
+        """Check that neither side has left work undone."""
         server, process = self.server, self.process
         child: Any = server.consensus
         assert process.is_alive
@@ -191,7 +192,7 @@ class World:
                 assert chief.offered[server.own.start, batch.number] == batch.payload
 
     def finish(self) -> None:
-        """There is a leader, and nothing is lost any more: everything comes to its end."""
+        """Provide a leader and stop all losses, so that everything completes."""
         for _ in range(4):
             self.rest()
             self.process.run()
@@ -215,7 +216,7 @@ class World:
             chief.hear_commit(self.cluster.last)
 
     def run(self) -> None:
-        """Everything in some order, then the end."""
+        """Run random actions, then finish."""
         for _ in range(STEPS):
             self.dice.choice(self.actions)()
         self.finish()
