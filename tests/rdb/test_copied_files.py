@@ -1,4 +1,4 @@
-"""Importing files as people have them. A damaged file writes nothing."""
+"""Importing files in the forms that users have them in. A damaged file writes nothing."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ def test_missing_parts_of_an_aof_are_reported(folder: Path) -> None:
     (folder / "away").rename(folder / "a.10.incr.aof")
     (folder / "a.manifest").unlink()
     assert LocalTarget().load(folder).run("get", "a") == "v910"
-    with pytest.raises(RaftException, match="incomplete"):  # only the last part may be
+    with pytest.raises(RaftException, match="incomplete"):  # only the last part may be cut off
         LocalTarget().load(folder / "a.9.incr.aof", commands("set a 1")[:-1])
     alone = (folder / "a.2.base.rdb").rename(folder / "dump.rdb")
     assert "only the base" in LocalTarget().load(alone).refusals[0, "(increments)"]

@@ -1,4 +1,4 @@
-"""What files of Redis and Valkey have besides keys, and what becomes of damaged ones."""
+"""What Redis and Valkey files contain besides keys, and how damaged files are handled."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ VALUE = write_value(("string", "v"))
 
 
 def named(name: str, value: bytes = VALUE) -> bytes:
-    """A key as files have it: the form stands in front of the name."""
+    """Return a key as files store it, with the type byte before the name."""
     return value[:1] + length(len(name)) + name.encode() + value[1:]
 
 

@@ -1,4 +1,4 @@
-"""Forms that only older and newer releases write, as their sources have them."""
+"""Encodings that only older or newer releases write, as defined in their sources."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.worker.test_dumping import EDGES, words_of
 
 
 def ziplist_of(elements: list[bytes]) -> bytes:
-    """Elements as ziplists have them: numbers as short as they go, each behind the last length."""
+    """Encode a ziplist: each element follows the previous one's length, and numbers are minimal."""
     body, before = b"", 0
     for element in elements:
         entry = zip_element(element)

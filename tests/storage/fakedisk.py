@@ -1,8 +1,8 @@
-"""A disk in memory that can lose power, tear and shorten writes, run full, fail and rot.
+"""An in-memory disk that can lose power, tear and shorten writes, fill up, fail and rot.
 
-It keeps apart what the running system sees and what survives a loss of power. Between two syncs of
-a file each 512-byte sector may arrive in any of its versions, independently of the others. Changes
-of the folder arrive in any subset until the folder is synced.
+It tracks both what the running system sees and what survives a power loss. Between two syncs of a
+file, each 512-byte sector may persist in any of its versions, independently of the others. Until
+the folder is synced, any subset of its changes may persist.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class PowerLoss(BaseException):
 class Inode:
     live: bytearray = field(default_factory=bytearray)
     durable: bytearray = field(default_factory=bytearray)
-    versions: dict[int, list[bytes]] = field(default_factory=dict)  # sector -> since last sync
+    versions: dict[int, list[bytes]] = field(default_factory=dict)  # by sector, since the last sync
 
 
 @dataclass
@@ -47,7 +47,7 @@ class FakeDisk:
         self.folder_changes: list[Callable[[dict[str, Inode]], None]] = []
         self.fds: dict[int, Inode] = {}
         self.next_fd = 100
-        self.steps = 0  # operations that change something, so far
+        self.steps = 0  # the number of modifying operations so far
         self.crash_at: int | None = None  # the step at which power is lost
         self.dead = False
         self.short_writes = False
@@ -57,11 +57,11 @@ class FakeDisk:
     # Faults
 
     def fail(self, operation: str, calls: int = 1, error: int = errno.EIO, times: int = 1) -> None:
-        """Let the `calls`-th next call of `operation`, and `times - 1` after it, raise."""
+        """Make `times` calls of `operation` fail, starting with the `calls`-th from now."""
         self.faults[operation] = Fault(calls, error, times)
 
     def rot(self, path: str, offset: int, mask: int) -> None:
-        """Change one byte, as it is seen and as it lies on disk."""
+        """Change one byte, both in the cache and on disk."""
         inode = self.names[path]
         inode.live[offset] ^= mask
         inode.durable[offset] ^= mask
@@ -167,7 +167,7 @@ class FakeDisk:
         try:
             self._step("pwrite", str(offset))
         except OSError:
-            # A write that fails may all the same have put down some of its bytes.
+            # A failed write may still have stored some of its bytes.
             self._put(inode, chunk[: self.random.randrange(len(chunk) + 1)], offset)
             raise
         if self.capacity is not None:
@@ -181,7 +181,7 @@ class FakeDisk:
         if self.short_writes and len(chunk) > 1 and self.random.random() < 0.3:
             chunk = chunk[: self.random.randrange(1, len(chunk))]
         if self.dead:
-            # The system fills whole pages before any of them goes to disk.
+            # The kernel fills whole pages before any of them goes to disk.
             end = offset + self.random.randrange(len(chunk) + 1)
             chunk = chunk if self._half() else chunk[: max(0, end // SECTOR * SECTOR - offset)]
         self._put(inode, chunk, offset)
@@ -203,14 +203,15 @@ class FakeDisk:
         try:
             self._step("fdatasync")
         except OSError:
-            # As on Linux: the system takes the bytes for clean and shows them, but they are lost.
+            # As on Linux, the kernel marks the pages clean and still serves them, but they are
+            # lost.
             seen = bytes(inode.live)
             self._settle(inode)
             inode.live = bytearray(seen)
             raise
         if not self._half():
             inode.durable.extend(bytes(max(0, len(inode.live) - len(inode.durable))))
-            for sector in inode.versions:  # what the system takes for clean is not written
+            for sector in inode.versions:  # pages marked clean are not written
                 part = slice(sector * SECTOR, (sector + 1) * SECTOR)
                 inode.durable[part] = inode.live[part]
             inode.versions = {}

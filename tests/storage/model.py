@@ -1,4 +1,4 @@
-"""The log as a dict: what `Wal` must give back, without files, groups or syncs."""
+"""A model of the log as a dict: what `Wal` must return, without files, groups or syncs."""
 
 from __future__ import annotations
 
@@ -52,11 +52,11 @@ class Log:
 
 
 class Driver:
-    """Does the same to a Wal and to the model, and remembers every state and what is synced."""
+    """Applies each operation to a Wal and the model, and remembers all states and the last sync."""
 
     def __init__(self, disk: FakeDisk, segment_bytes: int = SEGMENT_BYTES) -> None:
         self.disk = disk
-        self.dice = Random(1)  # not the disk's: the same calls are made whatever that does
+        self.dice = Random(1)  # separate from the disk's, so faults do not change the calls
         self.segment_bytes = segment_bytes
         self.history = [Log()]
         self.synced = 0  # position in history that must survive
@@ -69,7 +69,7 @@ class Driver:
         return self.history[-1]
 
     def open(self) -> Recovered:
-        """Open, and hold that the result is one of the states from the last synced one on."""
+        """Open the log, and check that it is in the last synced state or a later one."""
         self.wal, found = Wal.open(
             FOLDER,
             NID,
@@ -92,7 +92,7 @@ class Driver:
 
     def _same(self, log: Log, found: Recovered, shown: dict[int, bytes]) -> bool:
         kept = {index: data for index, data in log.entries.items() if index >= found.first}
-        # A log deleted up to its reset no longer knows of it.
+        # A log that was deleted up to its reset no longer records the reset.
         return found.state == log.state and found.last == log.last and shown == kept
 
     def append(self, state: HardState, records: list[bytes], first: int = 0) -> None:
@@ -115,7 +115,7 @@ class Driver:
         assert self.wal is not None
         self.keep_from = max(self.keep_from, keep_from)
         self.wal.compact(keep_from)
-        if self.dice.random() < 0.5:  # else the files lie about for a while
+        if self.dice.random() < 0.5:  # otherwise the files stay for a while
             self.wal.delete_old()
 
     def close(self) -> None:

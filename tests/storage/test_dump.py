@@ -1,4 +1,4 @@
-"""Every file of a node can be read by a person, damaged ones as far as they go."""
+"""Every file of a node can be dumped in readable form, and damaged ones up to the damage."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_a_log_is_shown_record_by_record(log):
     assert "0: SET key 'two words'" in text
     assert r"DEL 'a\nb' xxx" in text
     assert "config index=3" in text
-    assert "cannot be decoded" in text  # that membership is no membership
+    assert "cannot be decoded" in text  # that membership is invalid
     assert f"state term=1 vote={NID!r} commit=1" in text
     assert " end, " in lines[-1]
     assert max(len(line) for line in lines) < 300

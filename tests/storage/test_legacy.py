@@ -1,4 +1,4 @@
-"""The original's snapshot text is read as data; nothing of it is ever executed."""
+"""pyraft's snapshot text is parsed as data, and never executed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What has no room in a record is written in parts, and comes back as it was."""
+"""A value that is too large for a record is written in parts, and comes back unchanged."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ META = snapshot.Meta(7, 40, 3, 1_700_000_000_123, b"members", {9: (2, 5)}, 1)
 
 @pytest.fixture(autouse=True)
 def short(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Records, and chunks of them, are short."""
+    """Lower the size limits of records and chunks."""
     shorten(monkeypatch)
 
 
@@ -58,7 +58,7 @@ def loaded(disk: Disk, path: str = PATH) -> Store:
 
 
 def raw_items(data: bytes) -> list[list[Any]]:
-    """The items of a file as they lie in it."""
+    """Return a file's items as they are stored."""
     items: list[list[Any]] = []
     at = 0
     while at < len(data):
@@ -70,7 +70,7 @@ def raw_items(data: bytes) -> list[list[Any]]:
 
 
 def put_raw(disk: FakeDisk, chunks: list[list[Any]]) -> None:
-    """A snapshot of these items in these chunks, every checksum right."""
+    """Write a snapshot with exactly these chunks of items, and valid checksums."""
     snapshot.write_snapshot(PATH, META, [], disk)
     data = bytes(disk.names[PATH].live)
     data = data[: header(data).length]
@@ -82,7 +82,7 @@ def put_raw(disk: FakeDisk, chunks: list[list[Any]]) -> None:
 
 
 def grown_set(count: int) -> RedisSet:
-    """Its order is not that in which its members came."""
+    """Return a set whose order differs from the order of insertion."""
     members = RedisSet(f"member {number}" for number in range(count + 5))
     for number in range(5):
         members.discard(f"member {number}")
@@ -118,7 +118,7 @@ MAKERS = {
 
 
 def shown(store: Store) -> list[Any]:
-    """Everything that may decide a reply, its order with it, and the guard's digests."""
+    """Return everything that can affect a reply, including order, and the guard's digests."""
     deep = [
         (type(value), value.items() if isinstance(value, SortedSet) else list(value))
         if isinstance(value, (RedisList, RedisSet, SortedSet, dict, list, tuple))
@@ -265,7 +265,7 @@ def test_a_key_that_leaves_no_room_is_named() -> None:
 
 
 def test_a_list_that_no_record_holds(tmp_path: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    """At the sizes that are in use."""
+    """Uses the production sizes."""
     shorten(monkeypatch, RECORD_BYTES_MAX - HEADER_SIZE - 5, SNAPSHOT_CHUNK_BYTES)
     store, path = Store(), str(tmp_path / "x.dat")
     text = "x" * (1 << 16)

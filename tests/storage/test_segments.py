@@ -1,4 +1,4 @@
-"""What bytes of a segment prove: whole, torn by a crash, or damaged."""
+"""Telling from a segment's bytes whether it is whole, torn by a crash, or damaged."""
 
 from __future__ import annotations
 
@@ -167,7 +167,7 @@ def make_log(close: bool) -> FakeDisk:
 
 
 def contents(disk: FakeDisk) -> tuple[object, ...]:
-    """Everything a log says, read without changing it."""
+    """Return the log's whole contents, without changing it."""
     log = read_log(disk, FOLDER, NID)
     assert log is not None
     data = {each.head.sequence: read_segment(disk, each) for each in log.segments}
@@ -180,7 +180,7 @@ def contents(disk: FakeDisk) -> tuple[object, ...]:
 
 @pytest.mark.parametrize("close", [False, True])
 def test_every_wrong_byte_in_a_log_is_found_or_harmless(close):
-    """Bits flipped anywhere in what was acknowledged: an error, or everything is still there."""
+    """A bit flip anywhere in acknowledged data either causes an error or loses nothing."""
     disk = make_log(close)
     good = contents(disk)
     found = harmless = 0
@@ -239,7 +239,7 @@ def test_an_empty_or_strange_file_under_a_segment_name_is_named():
 
 
 def test_a_log_of_a_newer_program_is_no_damage(monkeypatch):
-    """Whoever is told to move its files away would lose them for nothing."""
+    """An operator who is told to move the files away would lose them for nothing."""
     disk = FakeDisk()
     with monkeypatch.context() as newer:
         newer.setattr(groups_module, "VERSION", groups_module.VERSION + 1)

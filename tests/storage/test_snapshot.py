@@ -1,4 +1,4 @@
-"""Snapshots: whole under their name or refused, at every crash and for every wrong byte."""
+"""A snapshot is either complete under its name or refused, after any crash or corrupt byte."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ def test_a_store_is_written_as_its_items_are():
 def test_a_tuple_that_a_handler_took_for_a_key_comes_back(
     key: tuple[object, ...], item_bytes_max: int, monkeypatch: pytest.MonkeyPatch
 ):
-    """Else a node with such a key wrote snapshots that no node could load."""
+    """Otherwise a node with such a key would write snapshots that no node can load."""
     monkeypatch.setattr(snapshot, "SNAPSHOT_ITEM_BYTES_MAX", item_bytes_max)
     store, loaded, disk = Store(), Store(), FakeDisk()
     store.data[key] = "long" * 500
@@ -167,7 +167,7 @@ def test_many_and_large_items_go_into_chunks_of_bounded_size():
 
 
 def test_writing_takes_items_as_they_come():
-    """The writer must not gather all items: data may be larger than memory allows twice."""
+    """The writer must not collect all items, because the data may not fit in memory twice."""
     disk = FakeDisk()
     seen: list[int] = []
 
@@ -263,7 +263,7 @@ def test_a_missing_doubled_or_moved_record_is_found():
 
 
 def test_an_end_that_is_no_end_is_found():
-    """As somebody could send who seals what he likes."""
+    """A sender can put a valid checksum on anything."""
     disk = FakeDisk()
     path = put(disk, 40)
     *records, _ = snapshot._records(path, disk)
@@ -292,7 +292,7 @@ def test_the_newest_whole_snapshot_is_found_and_damaged_ones_are_told():
 
 
 def test_a_snapshot_of_a_newer_program_is_no_damage(monkeypatch):
-    """It is not passed over for an older one either."""
+    """Nor is it skipped in favour of an older one."""
     disk = FakeDisk()
     put(disk, 10)
     with monkeypatch.context() as newer:
@@ -432,7 +432,7 @@ def test_a_full_disk_keeps_what_arrived():
 
 
 def test_what_could_not_be_synced_is_not_believed_the_next_time():
-    """The system takes the bytes for clean, shows them, and calls them synced when asked again."""
+    """The kernel marks the pages clean, still serves them, and lets the next sync succeed."""
     data = sent(FakeDisk())
     for seed in range(30):
         disk = FakeDisk(seed)
@@ -451,7 +451,7 @@ def test_what_could_not_be_synced_is_not_believed_the_next_time():
 
 
 def test_what_cannot_be_read_back_is_written_anew(monkeypatch):
-    """Else the transfer would go on at its end for ever, and find the same bad block there."""
+    """Otherwise the transfer would resume at the end forever, and hit the same bad block."""
     data = sent(FakeDisk())
     disk = FakeDisk()
     partial = PartialSnapshot(FOLDER, NID, 40, 3, len(data), disk)
@@ -493,7 +493,7 @@ def test_power_lost_while_a_snapshot_arrives():
 
 
 def receive_again(disk: FakeDisk, data: bytes) -> None:
-    """After a loss of power a part may hold anything: at worst it all comes once more."""
+    """After a power loss a partial file may hold anything. At worst, all of it is sent again."""
     for _ in range(2):
         partial = PartialSnapshot(FOLDER, NID, 40, 3, len(data), disk)
         partial.write(partial.offset, data[partial.offset :])

@@ -1,4 +1,4 @@
-"""The log's writer in plain use, and beside readers and the segment maker."""
+"""The log's writer in normal use, and alongside readers and the segment maker."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from .model import (
     record,
 )
 
-# Plain use
+# Normal use
 
 
 def test_a_new_log_is_empty_and_counts_its_starts():
@@ -49,7 +49,7 @@ def test_a_new_log_is_empty_and_counts_its_starts():
 
 
 def test_two_copies_of_a_log_begin_different_starts_though_the_clock_was_set_back():
-    """Others would take the second for the first, and believe votes that it has forgotten."""
+    """Otherwise peers would mistake the second for the first, and trust votes it has forgotten."""
     starts = []
     for dice in (17, 900):
         disk = FakeDisk()
@@ -348,7 +348,7 @@ def test_the_first_segment_of_a_log_is_short_and_the_next_is_not():
 
 
 class Gated(FakeDisk):
-    """Syncs of any thread but the one that made it wait until `gate` is open."""
+    """A disk on which other threads' syncs wait until `gate` is open."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -364,7 +364,7 @@ class Gated(FakeDisk):
 
 
 def taken_while_one_is_made(disk: Gated, size_bytes: int = SEGMENT_BYTES) -> Spare:
-    """What a writer gets that comes while another thread makes a segment; both have ended."""
+    """Return what a writer takes while another thread makes a segment, once both have finished."""
     spares = Spares(disk, FOLDER, NID, size_bytes)
 
     def prepare() -> None:
@@ -405,7 +405,7 @@ def test_a_writer_that_waited_in_vain_makes_a_segment_itself():
 
 
 class Unable(FakeDisk):
-    """Refuses to write past the page cache: at once, or only when it is tried."""
+    """A disk that refuses direct I/O, either up front or on the first write."""
 
     def __init__(self, refuses: str) -> None:
         super().__init__()
@@ -500,7 +500,7 @@ def test_a_full_disk_takes_no_commands_and_lets_the_node_start_and_be_elected() 
         while True:
             fill(driver, 1, size=500)
     assert raised.value.errno == errno.ENOSPC
-    del driver.history[-1]  # nothing of it was taken
+    del driver.history[-1]  # none of it was accepted
     disk.capacity = 0
     for term in range(2, 12):
         driver.open()
@@ -526,7 +526,7 @@ def test_segments_are_shorter_where_there_is_little_room() -> None:
 
 
 def test_a_log_leaves_room_for_the_next_snapshot() -> None:
-    """As much as the newest one has, and the log behind it."""
+    """It leaves the size of the newest snapshot, plus that of the log after it."""
     disk = FakeDisk()
     driver = opened(disk, 1 << 16)
     disk.capacity = 1 << 20

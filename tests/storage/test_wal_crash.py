@@ -1,4 +1,4 @@
-"""The log's writer on a bad disk: exactly what was synced, or more of the same, is found again."""
+"""The log's writer on a bad disk: recovery finds all that was synced, and perhaps later writes."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_nothing_of_a_failed_write_mixes_with_the_next(seed):
 
 @pytest.mark.parametrize("seed", range(20))
 def test_a_segment_whose_name_was_not_durable_is_after_the_next_start(seed):
-    """The process ends between giving a name and syncing the folder; the machine goes on."""
+    """The process dies between naming a segment and syncing the folder. The machine stays up."""
     disk = FakeDisk(seed)
     driver = opened(disk)
     fill(driver, 5)
@@ -63,7 +63,7 @@ def test_a_segment_whose_name_was_not_durable_is_after_the_next_start(seed):
 
 @pytest.mark.parametrize("seed", range(12))
 def test_power_lost_while_a_killed_process_recovers(seed):
-    """The system has all that was written, the disk has not; recovery must not claim too much."""
+    """The page cache has every write, but the disk does not. Recovery must not claim too much."""
     at = 0
     finished = False
     while not finished:
@@ -165,7 +165,7 @@ def test_short_writes_and_reads_change_nothing():
 
 
 def scenario(driver: Driver, seed: int) -> None:
-    """A life of appends, replaced tails, resets, compactions and restarts."""
+    """Run random appends, tail replacements, resets, compactions and restarts."""
     random = Random(seed)
     for _ in range(40):
         log = driver.log
@@ -245,7 +245,7 @@ def test_power_lost_at_every_step(seed):
 
 
 def begun_to_replace(seed: int) -> Driver:
-    """A segment was begun for entries that were to replace 8 and 9, and the disk was full then."""
+    """Start a segment for entries that would replace 8 and 9, then run out of disk space."""
     for calls in range(1, 20):
         disk = FakeDisk(seed)
         driver = opened(disk, 4096)
@@ -265,7 +265,7 @@ def begun_to_replace(seed: int) -> Driver:
 @pytest.mark.parametrize("seed", range(30))
 @pytest.mark.parametrize("count", [0, 1, 3])
 def test_older_segments_may_go_after_a_replacement_was_lost(seed: int, count: int) -> None:
-    """What came instead follows the entries that stayed, in a segment whose head knows better."""
+    """Later entries follow the surviving ones, in a segment whose header says otherwise."""
     driver = begun_to_replace(seed)
     disk = driver.disk
     state = HardState(2, "", 9)
@@ -316,7 +316,7 @@ def test_power_lost_somewhere_in_any_life(seed, at):
 )
 @pytest.mark.parametrize("calls", range(1, 12))
 def test_any_operation_may_fail(operation, calls):
-    """The process stops at the error; whatever it promised before is found again."""
+    """The process stops at the error, and everything that it promised before is recovered."""
     disk = FakeDisk(calls)
     driver = opened(disk, 4096)
     disk.fail(operation, calls)
