@@ -1,4 +1,4 @@
-"""The command line of a fuzz whose inputs are judged one by one."""
+"""The command line of a fuzzer that checks one input at a time."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from random import Random
 
 
 class Difference(AssertionError):
-    """Two judges of the same input disagree; the text shows it, and is printed whole."""
+    """Two implementations disagree on an input. The message is printed in full."""
 
 
 def run(about: str, difference: Callable[[Random], str | None], count: int) -> int:
-    """Judge as many inputs as asked for, `count` by default; the exit status is 1 at a difference.
+    """Check the requested number of inputs (default `count`). Return 1 at the first difference.
 
-    `difference` makes one input and compares: "" or None when both judges agree, else a text or a
-    raised Difference.
+    `difference` makes one input and compares the results. It returns "" or None if they agree.
+    Otherwise it returns a description or raises Difference.
     """
     parser = argparse.ArgumentParser(description=about.splitlines()[0])
     parser.add_argument("--count", type=int, default=count)

@@ -1,10 +1,10 @@
-"""Random bytes and values against the record codec, judged by its twin and by msgpack.
+"""Fuzz the record codec with random bytes and values, against its twin and msgpack.
 
     python -m tests.fuzz.fuzz_entry --count 2000000 --seed 1
 
-Each input goes to every function that reads bytes, lying right before a page that may not be
-touched: one byte read too many ends the process. The seed decides everything; a difference is
-shown with the input that made it, and the exit status is 1.
+Each input goes to every function that reads bytes. It sits right before a guard page, so reading
+one byte too many kills the process. The seed decides everything. A difference is printed with its
+input, and the exit status is 1.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ LEADS = (0x80, 0x81, 0x90, 0x91, 0x92, 0x9F, 0xA1, 0xBF, *range(0xC0, 0xE0), 0xF
 
 
 class Edge:
-    """Memory whose end is the end of what may be read."""
+    """Memory that ends at a guard page."""
 
     def __init__(self) -> None:
         page = mmap.PAGESIZE
@@ -49,14 +49,14 @@ class Edge:
         self._view = memoryview(self._map)
 
     def place(self, data: bytes) -> memoryview:
-        """A copy of `data` that ends where reading ends."""
+        """Return a copy of `data` that ends at the guard page."""
         view = self._view[ARENA_BYTES - len(data) : ARENA_BYTES]
         view[:] = data
         return view
 
 
 def outcome(function: Callable[..., Any], *args: Any) -> str:
-    """The value with its types, or the class of the error; equal texts are equal outcomes."""
+    """Return the result with its types, or the error's class, as text that can be compared."""
     try:
         return repr(function(*args))
     except RaftException as error:
@@ -73,7 +73,7 @@ def same(what: str, data: Any, got: str, want: str) -> None:
 
 
 def sealed(payload: bytes) -> bytes:
-    """A record of all commands that lie in a payload, or of too many where it is damaged."""
+    """Seal a payload as a record. A damaged payload gets a command count that is too high."""
     try:
         count = len(entry_twin.decode_commands(payload))
     except ProtocolError:
@@ -82,7 +82,7 @@ def sealed(payload: bytes) -> bytes:
 
 
 def judge_values(data: bytes, edge: Edge) -> None:
-    """One value, or commands, at the start of a buffer."""
+    """Compare the decoding of one value, or of commands, at the start of a buffer."""
     view = edge.place(data)
     got = outcome(_entry.unpackb, view)
     same("unpackb", data, got, outcome(entry_twin.unpackb, data))
@@ -94,7 +94,7 @@ def judge_values(data: bytes, edge: Edge) -> None:
 
 
 def judge_records(data: bytes, edge: Edge) -> None:
-    """Records, whole or not, at the start of a buffer and inside it."""
+    """Compare the decoding of records, whole or not, at the start of a buffer and inside it."""
     view = edge.place(data)
     for offset in (0, 1, 8, len(data) - 64, len(data), -1):
         same("verify", data, str(_entry.verify(view, offset)), str(entry_twin.verify(data, offset)))
@@ -143,7 +143,7 @@ def random_value(dice: Random, depth: int = 0) -> Any:
 
 
 def random_payload(dice: Random) -> tuple[int, bytes]:
-    """Commands that both encoders agree on: how many, and the bytes."""
+    """Return the count and the bytes of random commands, on which both encoders must agree."""
     fast, slow = _entry.Batch(), entry_twin.Batch()
     for _ in range(dice.randrange(4)):
         words = [random_value(dice) for _ in range(dice.randrange(1, 5))]
@@ -171,7 +171,7 @@ def random_record(dice: Random) -> bytes:
 
 
 def damaged(dice: Random, data: bytes) -> bytes:
-    """The same bytes, or a cut, a tail, a changed bit, byte or lead, or a part twice."""
+    """Maybe damage `data`: cut it, extend it, change a bit, byte or lead, or repeat a part."""
     out = bytearray(data)
     for _ in range(dice.choice((0, 1, 1, 1, 2, 5))):
         at = dice.randrange(len(out) + 1)
@@ -190,7 +190,7 @@ def damaged(dice: Random, data: bytes) -> bytes:
 
 
 def one_input(dice: Random, edge: Edge) -> None:
-    """Make one input and judge it."""
+    """Make one input and check it."""
     kind = dice.randrange(8)
     if kind == 0:
         judge_values(bytes(dice.choices(LEADS, k=dice.randrange(24))), edge)

@@ -1,6 +1,6 @@
-"""Random patterns and words, judged by the twin: python -m tests.fuzz.fuzz_glob --count N
+"""Fuzz glob patterns against their twin: python -m tests.fuzz.fuzz_glob --count N
 
-The seed decides everything; the exit status is 1 at a difference.
+The seed decides everything. The exit status is 1 if they differ.
 """
 
 from __future__ import annotations

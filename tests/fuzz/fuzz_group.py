@@ -1,7 +1,8 @@
-"""Random groups of log records, judged by the twin: python -m tests.fuzz.fuzz_group --count N
+"""Fuzz groups of log records against their twin: python -m tests.fuzz.fuzz_group --count N
 
-Records of every size, many of them full of zeros, at every offset of a sector; some records,
-numbers and votes are wrong. The seed decides everything; the exit status is 1 at a difference.
+Records come in every size and at every offset of a sector, and many are full of zeros. Some
+records, numbers and votes are invalid. The seed decides everything. The exit status is 1 if they
+differ.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ BAD_NUMBERS = (-1, 2**64, 2**70)
 
 
 def outcome(function: Callable[..., Any], *args: Any) -> Any:
-    """The value, or the class of the error and what a broken rule is told with."""
+    """Return the result, or else the error's class, or the message of a broken invariant."""
     try:
         return function(*args)
     except InvariantError as error:
@@ -37,7 +38,7 @@ def random_size(dice: Random) -> int:
 
 
 def random_payload(dice: Random) -> bytes:
-    """Noise and zeros in turn, often nearly a sector of the latter, with a few bytes in them."""
+    """Alternate noise with runs of zeros, which are often nearly a sector and hold a few bytes."""
     parts = []
     for _ in range(dice.choice((1, 1, 2, 5))):
         zeros = bytearray(random_size(dice))
@@ -68,7 +69,7 @@ def random_records(dice: Random, first: int) -> list[bytes]:
 
 
 def spoiled(dice: Random, records: list[bytes]) -> list[bytes]:
-    """One record too short, too long, with another header, missing, or there twice."""
+    """Maybe make one record too short, too long, missing or duplicated, or change its header."""
     bad = list(records)
     if bad and dice.random() < 0.3:
         at = dice.randrange(len(bad))

@@ -1,7 +1,7 @@
-"""Random items of snapshots, judged by the twin: python -m tests.fuzz.fuzz_items --count N
+"""Fuzz snapshot items against their twin: python -m tests.fuzz.fuzz_items --count N
 
-Most items can be encoded, some nearly, and chunks are so small that every end of one is met. The
-seed decides everything; the exit status is 1 at a difference.
+Most items can be encoded, and some are slightly invalid. Chunks are small enough to hit every
+boundary case. The seed decides everything. The exit status is 1 if they differ.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ SIZES = (31, 32, 255, 256, 65535, 65536)
 
 
 class Keyed:
-    """Items that lie in two dicts, as a store has them; the twin iterates."""
+    """Items held in two dicts, as in a store. The twin iterates over them."""
 
     def __init__(self, data: dict[Any, Any], deadlines: dict[Any, Any]) -> None:
         self.data = data
@@ -64,7 +64,7 @@ def taken(
 def outcome(
     function: Callable[..., Iterator[tuple[int, bytes]]], items: Iterable[Any], *bounds: int
 ) -> tuple[list[tuple[int, bytes]], tuple[type, str] | None]:
-    """The chunks that come, and the error behind them."""
+    """Return the chunks, and the error that follows them, if any."""
     found: list[tuple[int, bytes]] = []
     try:
         for chunk in function(items, *bounds):
@@ -101,7 +101,7 @@ def random_item(dice: Random) -> tuple[Any, Any, Any, Any]:
 
 
 def random_keyed(dice: Random, items: list[Any]) -> Keyed:
-    """The same items in dicts, mostly texts under texts."""
+    """Put the same items into dicts, mostly with string keys and values."""
     data: dict[Any, Any] = {}
     deadlines: dict[Any, Any] = {}
     for key, _, value, deadline in items:
@@ -130,10 +130,11 @@ def difference(dice: Random) -> str:
 
 
 def alike(got: Any, wanted: Any) -> bool:
-    """Whether both are the same, but for what comes before an error.
+    """Return whether both outcomes match, apart from how much precedes an error.
 
-    Parts of a value may be out before the element that has no form is met. The twin meets it first,
-    and in a bad value under a bad key another of both.
+    The compiled encoder may emit parts of a value before it reaches an element that cannot be
+    encoded, while the twin fails before emitting any. If both the key and the value are bad, the
+    two may blame different ones.
     """
     (chunks, error), (others, other) = got, wanted
     if error is None or other is None:

@@ -1,6 +1,6 @@
-"""Random votes and match indexes, judged by the twin: python -m tests.fuzz.fuzz_quorum --count N
+"""Fuzz votes and match indexes against their twin: python -m tests.fuzz.fuzz_quorum --count N
 
-The seed decides everything; the exit status is 1 at a difference.
+The seed decides everything. The exit status is 1 if they differ.
 """
 
 from __future__ import annotations

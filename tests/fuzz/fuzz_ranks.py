@@ -1,7 +1,7 @@
-"""Random changes of sorted lists, judged by the twin: python -m tests.fuzz.fuzz_ranks --count N
+"""Fuzz sorted lists against their twin: python -m tests.fuzz.fuzz_ranks --count N
 
-Lists of up to some thousand entries, few or many scores, in bursts that split runs and join them.
-The seed decides everything; the exit status is 1 at a difference.
+Lists have up to a few thousand entries, with few or many scores. Changes come in bursts that split
+and join runs. The seed decides everything. The exit status is 1 if they differ.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ def burst(dice: Random, pairs: list[tuple[str, float]], few: bool) -> list[Call]
 
 
 def questions(dice: Random, pairs: list[tuple[str, float]], few: bool) -> list[Call]:
-    """What changes nothing."""
+    """Return calls that change nothing."""
     size, above = len(pairs), dice.random() < 0.5
     member, score = dice.choice(pairs) if pairs else ("none", 0.0)
     start, stop = random_place(dice, size), random_place(dice, size)
@@ -88,7 +88,7 @@ def questions(dice: Random, pairs: list[tuple[str, float]], few: bool) -> list[C
 
 
 def outcome(function: Callable[..., Any], *args: Any) -> str:
-    """The value, zeros with their sign, or the class of the error."""
+    """Return the result, with signed zeros kept apart, or the error's class."""
     try:
         return repr(function(*args))
     except (ValueError, IndexError) as error:
@@ -104,7 +104,7 @@ def compare(ours: Ranks, twin: ranks_twin.Ranks, calls: list[Call]) -> str:
 
 
 def difference(dice: Random) -> str:
-    """Compare one random life of a list; "" when both agree."""
+    """Compare one random history of a list; "" when both agree."""
     few = dice.random() < 0.4
     alike = few and dice.random() < 0.3
     items = [(random_member(dice), random_score(dice, few)) for _ in range(dice.choice(SIZES))]

@@ -1,7 +1,7 @@
-"""Redis' values: packed texts and checksums judged by the twin, damaged values by their errors.
+"""Fuzz Redis values: compression and checksums against the twin, and errors for damaged values.
 
-python -m tests.fuzz.fuzz_rdb --count N. The seed decides everything; the exit status is 1 at a
-difference.
+Run it with python -m tests.fuzz.fuzz_rdb --count N. The seed decides everything. The exit status is
+1 if a check fails.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ ODD = (0, 1, 0x20, 0x40, 0x80, 0x81, 0xC0, 0xC3, 0xE0, 0xF0, 0xF4, 0xFE, 0xFF)
 
 
 def bytes_of(dice: Random, length: int) -> bytes:
-    """Small numbers, and those that begin something."""
+    """Return random bytes that are small numbers or lead bytes."""
     return bytes(dice.choice((dice.randrange(9), dice.choice(ODD))) for _ in range(length))
 
 
 def difference(dice: Random) -> str:
-    """Try one input of each kind; "" where all is well."""
+    """Try one input of each kind; "" when all pass."""
     data = bytes_of(dice, dice.choice((0, 1, 5, 8, 20, 60)))
     if _rdb.crc64(data, 7) != rdb_twin.crc64(data, 7):
         return f"crc64 of {data!r}"
@@ -64,7 +64,7 @@ def encoded(dice: Random) -> str:
 
 
 def damaged(dice: Random, data: bytes) -> str:
-    """A value that is none raises BadPayload alone; one that is sound can be written again."""
+    """Check that an invalid value raises only BadPayload, and a valid one can be written back."""
     form = dice.choice(FORMS_READ)
     reader = Reader(data)
     try:

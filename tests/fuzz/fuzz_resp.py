@@ -1,11 +1,11 @@
-"""Random bytes and values against the RESP parsers and the encoder, judged by their twin.
+"""Fuzz the RESP parsers and the encoder with random bytes and values, against their twin.
 
     python -m tests.fuzz.fuzz_resp --count 2000000 --seed 1
 
-Each input goes into a parser whole and cut at random places, through `feed` and through the
-buffer a reader would fill; the messages and the error must be those of the twin. What the encoder
-writes must be what the twin writes, and hiredis must read one reply from it. The seed decides
-everything; a difference is shown with the input that made it, and the exit status is 1.
+Each input goes into a parser whole and split at random points, through `feed` and through the
+buffer that a reader would fill. The messages and the error must match the twin's. The encoder's
+output must match the twin's too, and hiredis must read one reply from it. The seed decides
+everything. A difference is printed with its input, and the exit status is 1.
 """
 
 from __future__ import annotations
@@ -54,11 +54,11 @@ FLOATS = (0.0, -0.0, 1.0, 0.1, 1e15, 1e16, 1e17, 1e-4, 1e-5, 1e-12, 1e300, float
 
 
 class Difference(AssertionError):
-    """Two judges of the same bytes disagree."""
+    """Two implementations disagree on the same bytes."""
 
 
 def drain(parser: Any, out: list[Any], count_max: int = 1 << 40) -> bool:
-    """Take what is there; False when the parser failed, its text then being the last of `out`."""
+    """Append the parsed messages to `out`. On an error, append its text and return False."""
     try:
         out.extend(parser.take(count_max))
         return True
@@ -68,7 +68,7 @@ def drain(parser: Any, out: list[Any], count_max: int = 1 << 40) -> bool:
 
 
 def read_into(parser: Any, data: bytes) -> None:
-    """What an event loop does with bytes that arrive."""
+    """Feed bytes the way an event loop does."""
     while data:
         room = parser.get_buffer(-1)
         part, data = data[: len(room)], data[len(room) :]
@@ -77,7 +77,7 @@ def read_into(parser: Any, data: bytes) -> None:
 
 
 def play(parser: Any, pieces: list[bytes], dice: Random) -> list[Any]:
-    """Feed pieces one way or the other, taking now and then; all messages, then the error."""
+    """Feed pieces by either method, taking now and then. Return all messages, then the error."""
     out: list[Any] = []
     by_buffer = dice.random() < 0.5 and hasattr(parser, "get_buffer")
     for piece in pieces:
@@ -106,7 +106,7 @@ def cut(dice: Random, data: bytes) -> list[bytes]:
 
 
 def shown(value: Any) -> str:
-    """Value and types as text; sets in an order of their own."""
+    """Return a value and its types as text, with sets sorted."""
     if isinstance(value, (set, frozenset)):
         return f"{type(value).__name__}{sorted(map(shown, value))}"
     if isinstance(value, (list, tuple)):
@@ -134,7 +134,7 @@ def random_stream(dice: Random) -> bytes:
 
 
 def random_request(dice: Random) -> bytes:
-    """Commands, mostly right."""
+    """Return commands, most of them valid."""
     out = b""
     for _ in range(dice.randrange(1, 5)):
         words = [
@@ -166,7 +166,7 @@ def damaged(dice: Random, data: bytes) -> bytes:
 
 
 class Jsonable:
-    """An object of pyraft's kind: it shows its public fields."""
+    """A pyraft-style object, which is shown by its public fields."""
 
     json = True
 
@@ -216,7 +216,7 @@ def random_value(dice: Random, depth: int = 0) -> Any:
 
 
 def judge_value(value: Any, dice: Random) -> bytes:
-    """Encode both ways; the bytes of either version of the protocol, chosen by the dice."""
+    """Compare both encoders in both protocol versions, and return one encoding at random."""
     encoded = b""
     for proto in (2, 3):
         want = resp_twin.encode(value, proto)
@@ -229,7 +229,7 @@ def judge_value(value: Any, dice: Random) -> bytes:
         read = twin.take()
         if len(read) != 1 or twin.data:
             raise Difference(f"{want!r:.1000} is not one reply\n{value!r}")
-        # hiredis nests nine levels, and a container in a set or as a key is beyond it
+        # hiredis handles nine levels of nesting, and no container in a set or as a key
         reader = hiredis.Reader(notEnoughData=Ellipsis)
         reader.feed(want)
         try:
@@ -246,7 +246,7 @@ def judge_value(value: Any, dice: Random) -> bytes:
 
 
 def one_input(dice: Random) -> None:
-    """Make one input and judge it."""
+    """Make one input and check it."""
     kind = dice.randrange(8)
     requests = REQUEST_LIMITS if dice.random() < 0.7 else {}
     replies: dict[str, Any] = dict(REPLY_LIMITS) if dice.random() < 0.5 else {}

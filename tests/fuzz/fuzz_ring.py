@@ -1,11 +1,11 @@
-"""Random calls against the ring, judged by its twin; and a ring whose shared memory goes mad.
+"""Fuzz the ring with random calls against its twin, and with corrupted shared memory.
 
     python -m tests.fuzz.fuzz_ring --count 2000 --seed 1
 
-Each round plays one random list of calls four times, with either implementation on either side:
-all answers must be the same, and what was taken must be what was published. Then bytes of the
-shared memory are overwritten: the only permitted complaint is InvariantError, and no view reaches
-outside the ring. The seed decides everything; the exit status is 1 at a difference.
+Each round plays one random list of calls four times, with either implementation on either side. All
+answers must match, and what is taken must equal what was published. Then the round overwrites bytes
+of the shared memory. The only error allowed is InvariantError, and no view may reach outside the
+ring. The seed decides everything. The exit status is 1 if a check fails.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ SIZES = (4096, 8192, 65536)
 
 
 def random_calls(dice: Random, size: int, count: int) -> list[Call]:
-    """Calls with arguments; some rounds mostly write, some mostly read, sizes of all kinds."""
+    """Return random calls of all sizes. Some rounds mostly write, and some mostly read."""
     mostly = dice.choice(((6, 2, 2, 1, 1), (3, 4, 4, 2, 1), (5, 1, 1, 1, 1)))
     calls: list[Call] = []
     names = ("publish", "take", "release", "sleep", "wake", "post", "posted", "hear", "heard")
@@ -102,7 +102,7 @@ class Player:
         return self.reader.heard()
 
     def finish(self) -> None:
-        """Let everything through that still waits."""
+        """Drain everything that is still waiting."""
         while True:
             more = self.take(1 << 20)
             freed = self.reader.release()
@@ -113,7 +113,7 @@ class Player:
 
 
 def compare(calls: list[Call], size: int) -> str:
-    """ "" when all pairs answered alike and nothing was lost, else what differed."""
+    """Return "" if all pairs answered alike and nothing was lost, or else what differed."""
     first: Player | None = None
     for writing, reading in PAIRS:
         reader = reading.create(size)
@@ -137,7 +137,7 @@ def compare(calls: list[Call], size: int) -> str:
 
 
 def go_mad(dice: Random, calls: list[Call], size: int) -> str:
-    """Play, with the shared memory overwritten in between; "" when only refusals came of it."""
+    """Play while overwriting the shared memory. Return "" if that caused only refusals."""
     with RingPair(size) as (writer, reader):
         player = Player(writer, reader)
         control = (0, 8, 16, 128, 256, 384, 512, 640, 648, 768)
@@ -167,7 +167,7 @@ class RingPair:
 
 
 def fuzz_round(seed: int) -> str:
-    """One round from one seed; "" when all is well."""
+    """Run one round from one seed; "" when it passes."""
     dice = Random(seed)
     size = dice.choice(SIZES)
     calls = random_calls(dice, size, dice.randint(1, 150))

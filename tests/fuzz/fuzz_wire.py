@@ -1,10 +1,9 @@
-"""Random messages and damaged frames against the peer codec, judged by its twin.
+"""Fuzz the peer codec with random messages and damaged frames, against its twin.
 
     python -m tests.fuzz.fuzz_wire --count 1000000 --seed 1
 
-Each input is a stream of frames, most of them damaged somewhere, read in pieces cut at random. The
-seed decides everything; a difference is shown with the input that made it, and the exit status is
-1.
+Each input is a stream of frames, most of them damaged, that is read in random pieces. The seed
+decides everything. A difference is printed with its input, and the exit status is 1.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ from tests.twins import wire_twin
 
 FRAME_BYTES_MAX = 4096
 EDGES = (0, 1, 127, 128, 255, 256, 65535, 65536, 2**32 - 1, 2**32, 2**63, 2**64 - 1)
-OTHERS = (1, 5, 7, 10, 255)  # types of frames that are no messages
+OTHERS = (1, 5, 7, 10, 255)  # frame types other than messages
 HEADERS = ({}, {"nid": "n1", "raw": b"\xff"}, [1, "2"], None, [3] * 10)
 
 
@@ -44,7 +43,7 @@ def number(dice: Random) -> int:
 
 
 def random_entries(dice: Random, index: int, term: int) -> list[Entry]:
-    """Entries behind `index`, now and then out of order or of a term too high."""
+    """Return entries after `index`, sometimes out of order or with too high a term."""
     entries = []
     for place in range(index + 1, index + 1 + dice.choice((0, 0, 1, 1, 2, 5))):
         at = place if dice.random() < 0.97 else number(dice)
@@ -76,7 +75,7 @@ def numbers_of(message: Message) -> list[int]:
 
 
 def random_frame(dice: Random) -> bytes:
-    """A frame as one side or the other makes it; both must make the same."""
+    """Return a random frame, and check that both implementations encode it the same way."""
     if dice.random() < 0.2:
         kind, header = dice.choice(OTHERS), dice.choice(HEADERS)
         body = dice.randbytes(dice.randrange(30))
@@ -91,7 +90,7 @@ def random_frame(dice: Random) -> bytes:
 
 
 def damaged(dice: Random, data: bytes) -> bytes:
-    """`data` with a fault or two, or none; some with their checksum made right again."""
+    """Return `data` with up to two faults. Sometimes the checksum is repaired afterwards."""
     raw = bytearray(data)
     for _ in range(dice.choice((0, 0, 1, 1, 2))):
         if raw:
@@ -104,7 +103,7 @@ def damaged(dice: Random, data: bytes) -> bytes:
 
 
 def shown(frame: Frame) -> object:
-    """What a frame of ours says: as a message, or as header and body."""
+    """Return the contents of one of our frames, as a message or as header and body."""
     if frame.type != wire_twin.MESSAGE:
         return frame.type, frame.header, bytes(frame.body)
     try:
@@ -121,7 +120,7 @@ def shown(frame: Frame) -> object:
 
 
 def read(dice: Random, data: bytes) -> tuple[list[object], bool]:
-    """What our reader makes of `data`, given in pieces; whether it ended at a bad frame."""
+    """Feed `data` to our reader in pieces. Return its frames, and whether it hit a bad one."""
     reader = FrameReader(FRAME_BYTES_MAX)
     found: list[object] = []
     at = 0
@@ -138,7 +137,7 @@ def read(dice: Random, data: bytes) -> tuple[list[object], bool]:
 
 
 def twin_read(data: bytes) -> tuple[list[object], bool]:
-    """What the twin makes of it."""
+    """Like `read`, but with the twin."""
     found: list[object] = []
     frames, is_bad = wire_twin.split(data, FRAME_BYTES_MAX)
     for kind, head, body in frames:
@@ -153,7 +152,7 @@ def twin_read(data: bytes) -> tuple[list[object], bool]:
 
 
 def one_input(dice: Random) -> None:
-    """Make one stream and judge it."""
+    """Make one stream and check it."""
     data = b"".join(damaged(dice, random_frame(dice)) for _ in range(dice.randrange(1, 4)))
     same("stream", repr(read(dice, data)), repr(twin_read(data)), data)
 

@@ -1,4 +1,4 @@
-"""Digests and noted keys in their plainest form: the judge of `pyraft_fast._digest`."""
+"""Digests and key tracking in their plainest form: the reference for `pyraft_fast._digest`."""
 
 from __future__ import annotations
 
@@ -130,7 +130,7 @@ def container(value: Any, level: int) -> int:
 
 
 class Book:
-    """Notes of one command, kept by telling it every step."""
+    """The keys that one command touched. The caller reports every operation."""
 
     def __init__(self) -> None:
         self.written: set[Any] = set()

@@ -1,8 +1,8 @@
-"""The record codec once more, slow and plain: the judge of `pyraft_fast._entry`.
+"""A slow, plain record codec: the reference for `pyraft_fast._entry`.
 
-Written from the description of the format, not from the C code: bits one by one for the checksum,
-`struct` for numbers, slices for bytes, and no thought for speed. It knows nothing of buffers and
-preallocation, so where both disagree on whether bytes are valid, the fast one has a bug there.
+It is written from the format's description, not from the C code, with no thought for speed: a
+bitwise checksum, `struct` for numbers and slices for bytes. It has no buffers or preallocation, so
+if the two disagree on whether bytes are valid, the bug is in the fast one.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Redis' glob patterns as regular expressions: the judge of `pyraft_fast._glob`."""
+"""Redis' glob patterns as regular expressions: the reference for `pyraft_fast._glob`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyraft_fast.worker.words import byte_text, text
 def fits(pattern: bytes, word: str) -> bool:
     """Whether the pattern matches the whole word."""
     subject = byte_text(word)
-    if not subject:  # in Redis an empty word fits the empty pattern only
+    if not subject:  # in Redis, an empty word matches only the empty pattern
         return not pattern
     expression = _translate(byte_text(text(pattern)))
     return re.compile(expression, re.DOTALL).fullmatch(subject) is not None
@@ -50,7 +50,7 @@ def _signed(char: str) -> int:
 
 
 def _translate_class(pattern: str, at: int) -> tuple[str, int]:
-    """Translate what follows a `[` at `at`; returns it and the place behind it."""
+    """Translate the class after a `[`, from `at`. Return it and the position after it."""
     negated = pattern[at : at + 1] == "^"
     at += negated
     chars: set[int] = set()

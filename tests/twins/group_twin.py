@@ -1,4 +1,4 @@
-"""Groups of log records once more, slow and plain: the judge of what `_entry` says of groups.
+"""Slow, plain groups of log records: the reference for the group functions of `_entry`.
 
 Written from the description in `storage/groups.py`: parts in lists, `bytes.find` for zeros.
 """

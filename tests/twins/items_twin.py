@@ -1,7 +1,7 @@
-"""The chunks of a snapshot's items once more, slow and plain: the judge of `_entry.Chunks`.
+"""Slow, plain chunks of snapshot items: the reference for `_entry.Chunks`.
 
-Written from the description in `storage/snapshot.py`: bytes of items in a list, joined at the end.
-What is too long for one item is packed as a whole, and then cut.
+It is written from the description in `storage/snapshot.py`. Encoded items are collected in a list
+and joined at the end. A value that is too long for one item is packed whole, and then split.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Majority arithmetic in its plainest form: the judge of `pyraft_fast._quorum`."""
+"""Majority arithmetic in its plainest form: the reference for `pyraft_fast._quorum`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def commit_index(matches: Sequence[int]) -> int:
 
 
 def vote_result(granted: int, rejected: int, voters: int) -> int:
-    """By trying every way in which the voters that are still silent could answer."""
+    """Decide a vote by trying every way in which the silent voters could answer."""
     silent = voters - granted - rejected
     outcomes = {2 * (granted + sum(more)) > voters for more in product((0, 1), repeat=silent)}
     if outcomes == {True}:

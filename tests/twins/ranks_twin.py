@@ -1,4 +1,4 @@
-"""A sorted list of (score, bytes) in its plainest form: the judge of `pyraft_fast._ranks`."""
+"""A sorted list of (score, bytes) in its plainest form: the reference for `pyraft_fast._ranks`."""
 
 from __future__ import annotations
 

@@ -30,7 +30,7 @@ def crc64(data: bytes, before: int = 0) -> int:
 
 
 def unpack(data: bytes) -> bytes:
-    """What LZF has packed, however long. Raises ValueError, or IndexError where it ends early."""
+    """Decompress LZF data of any length. Raises ValueError, or IndexError if it is truncated."""
     out, at = bytearray(), 0
     while at < len(data):
         count = data[at] >> 5

@@ -1,4 +1,4 @@
-"""Cursors as release 02851c3 hands them out and takes them, which is so in mixed clusters."""
+"""Cursors as release 02851c3 issues and accepts them, which is what mixed clusters use."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ VERSIONS = 1 << 31
 
 
 class ScanCache:
-    """What that release keeps of one collection: a sorted list, and the version it was made at."""
+    """That release's cache for one collection: a sorted list, and the version it was built at."""
 
     def __init__(self) -> None:
         self.kept: tuple[int, list[tuple[int, Any]]] | None = None

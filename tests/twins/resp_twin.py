@@ -1,9 +1,8 @@
-"""RESP once more, slow and plain: the judge of `pyraft_fast._resp`.
+"""Slow, plain RESP: the reference for `pyraft_fast._resp`.
 
-Written from the protocol's description and from what redis-server does, not from the C code. The
-parsers keep every byte that is not part of a complete message and read it again from its beginning
-each time; so they cannot forget anything between two feeds, and whatever the fast ones remember
-must lead to the same end.
+It is written from the protocol's description and redis-server's behaviour, not from the C code. The
+parsers keep every byte of an incomplete message and reparse it from the start each time. They carry
+no other state between feeds, so the state that the fast ones keep must give the same result.
 """
 
 from __future__ import annotations
@@ -52,7 +51,7 @@ def integer(data: bytes) -> int | None:
 
 
 def length_at(data: bytes, at: int, what: str, too_big: str, line_max: int) -> tuple[int, int]:
-    """The number behind the byte at `at`, and where its line ends."""
+    """Return the number after the byte at `at`, and where its line ends."""
     stop = data.find(b"\r", at)
     if (len(data) if stop < 0 else stop) - at > line_max:
         raise bad(too_big)
@@ -131,7 +130,7 @@ def _quoted(quote: bytes, units: list[bytes]) -> bytes:
 
 
 class Twin:
-    """Feeds and takes; `read(data, at)` of a subclass gives one message and where it ends."""
+    """The base of both parsers. A subclass's `read(data, at)` returns one message and its end."""
 
     def __init__(self) -> None:
         self.data = b""
@@ -314,7 +313,7 @@ def frozen(value: Any) -> Any:
 
 
 class Way(NamedTuple):
-    """The protocol, and what errors call the handler."""
+    """The protocol version, and the handler's name for error messages."""
 
     v3: bool
     maker: str

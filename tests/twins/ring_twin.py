@@ -1,8 +1,8 @@
 """The ring in plain Python: same layout, same answers, no atomics. One thread, two ends.
 
-It judges `pyraft_fast._ring`: either side of a ring may be played by either implementation, and
-both must give the same answers to the same calls. It follows the frame rules literally and keeps
-no copies of the other side's positions.
+It is the reference for `pyraft_fast._ring`. Either implementation can play either side of a ring,
+and both must give the same answers to the same calls. It follows the frame rules literally and
+keeps no copies of the other side's positions.
 """
 
 from __future__ import annotations

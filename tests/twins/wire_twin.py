@@ -1,6 +1,6 @@
 """The slow twin of pyraft_fast._wire: frames and messages, written to be read.
 
-It knows the format from the text of that module, and asks the record codec's twin for the rest.
+It follows the format described in that module, and leaves the rest to the record codec's twin.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ NEVER_SENT = {int(MessageKind.SNAPSHOT)}
 
 
 class Entry(NamedTuple):
-    """What of a record the rules read."""
+    """The fields of a record that the core reads."""
 
     index: int
     term: int
@@ -52,7 +52,7 @@ def crc_of(kind: int, head: bytes) -> int:
 
 
 def frame_start(kind: int, header: object, body_bytes: int) -> bytes:
-    """A frame up to where its body follows."""
+    """Return the part of a frame that precedes its body."""
     head = entry_twin.packb(header)
     length = PREFIX.size + len(head) + body_bytes
     if length > PEER_FRAME_BYTES_MAX or len(head) > 0xFFFF:
@@ -85,7 +85,7 @@ def split(data: bytes, frame_bytes_max: int) -> tuple[list[tuple[int, bytes, byt
 
 
 def decode(head: bytes, body: bytes) -> Message | None:
-    """The message in a frame's header and body; None for what is none."""
+    """Decode the message in a frame's header and body, or return None if it is invalid."""
     try:
         fields = entry_twin.unpackb(head)
     except ProtocolError:
