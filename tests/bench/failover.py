@@ -1,11 +1,11 @@
-"""How long nobody can write when the leader goes: killed, and ended in order.
+"""How long writes stall when the leader is killed or shut down cleanly.
 
 python -m tests.bench.failover [--rounds 30] [--nodes 3]
 
-Every node has a client that writes one value after the other. `kill`: from kill -9 of the leader
-to the first acknowledgement of a write that was sent after it. `term`: SIGTERM, by which the
-leader hands over first: the longest time between two acknowledgements at the nodes that stay, and
-how many of their writes failed. Prints a table, decides nothing.
+Every node has a client that writes one value after another. `kill` is the time from kill -9 of the
+leader to the first acknowledgement of a write sent after it. `term` sends SIGTERM, so the leader
+hands over first. It reports the longest gap between two acknowledgements at the remaining nodes,
+and how many of their writes failed. The table has no pass or fail.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ WARM_WRITES = 50
 
 
 class Writer(threading.Thread):
-    """Writes at one node, one after the other, until told to end."""
+    """Writes to one node, one value at a time, until told to stop."""
 
     def __init__(self, node: Node) -> None:
         super().__init__(daemon=True)
@@ -56,7 +56,7 @@ class Writer(threading.Thread):
 
 
 def _end(leader: Node, number: int) -> float:
-    """End both processes of the leader at once, or in order; returns when that began."""
+    """Kill both processes of the leader, or stop it cleanly. Return when that began."""
     if number != signal.SIGKILL:
         at = time.monotonic()
         leader.stop(number)
@@ -69,8 +69,11 @@ def _end(leader: Node, number: int) -> float:
 
 
 def one_round(cluster: Cluster, number: int) -> tuple[float, int, int]:
-    """End the leader by `number`; (seconds without a write, writes that failed, that were lost
-    with the leader's own connection)."""
+    """End the leader with signal `number`.
+
+    Return the seconds without a write, the failed writes, and the writes that were lost with the
+    leader's own connection.
+    """
     leader = cluster.leader()
     writers = {node.nid: Writer(node) for node in cluster.nodes}
     for writer in writers.values():

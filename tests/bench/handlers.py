@@ -1,10 +1,10 @@
-"""What one handler costs, in microseconds a command net of decoding and of the loop around it.
+"""What one handler costs, in microseconds per command, excluding decoding and the loop.
 
     python -m tests.bench.handlers [--keys 100000] [--rounds 300] [--repeat 3] [--works SET,ZADD]
 
-Commands are drawn as redis-benchmark draws them, and each record of 300 of them is decoded anew,
-since what words cost depends on where they lie. The fastest of the repeats counts; the loop is
-known from a handler that does nothing.
+Commands are drawn as redis-benchmark draws them. Each record of 300 is decoded afresh, because the
+cost of words depends on where they are in memory. The fastest repeat counts. The loop's cost is
+measured with a handler that does nothing.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ RECORD = 300
 
 
 def host() -> tuple[RaftNode, Applier]:
-    """A node that nobody started, and what would apply its log."""
+    """Return a node that was not started, and an applier for it."""
     node = RaftNode("1", "127.0.0.1:1")
     node.worker.handler["cas"] = [do_cas, "we", 3, 3]
     node.worker.handler["nothing"] = [lambda node, words: True, "we", 0, 0]
@@ -40,7 +40,7 @@ def host() -> tuple[RaftNode, Applier]:
 
 
 def commands(words: tuple[str, ...], dice: random.Random, keys: int, size: int) -> list[Any]:
-    """A record's worth of one work, decoded as if it came from the log."""
+    """Return one record of a workload's commands, decoded as if it came from the log."""
     batch = _entry.Batch()
     for _ in range(RECORD):
         drawn = [word.replace(DATA, value(size)) for word in words]
@@ -53,7 +53,7 @@ def commands(words: tuple[str, ...], dice: random.Random, keys: int, size: int) 
 
 
 def fill(node: RaftNode, work: str, args: argparse.Namespace) -> None:
-    """What a run of the work finds."""
+    """Load the data that the workload expects."""
     data, total = node.store.data, args.rounds * RECORD
     for key in range(args.keys):
         data[f"key:{key:012d}"] = value(args.size)
@@ -69,7 +69,7 @@ def fill(node: RaftNode, work: str, args: argparse.Namespace) -> None:
 
 
 def measure(work: str, args: argparse.Namespace) -> tuple[float, float]:
-    """Microseconds a command: handler, and encoding its last reply."""
+    """Return the microseconds per command for the handler, and for encoding its last reply."""
     node, applier = host()
     words = ("NOTHING",)
     if work != "nothing":

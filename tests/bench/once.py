@@ -1,9 +1,9 @@
-"""What RAFT.ONCE costs: the processor time of a node for each write, plain and carried.
+"""What RAFT.ONCE costs: a node's CPU time per write, with and without it.
 
     python -m tests.bench.once [--nodes 3] [--rounds 10]
 
-Both ways take turns on the same nodes, so whatever else the machine does falls on both alike. In
-each turn every connection sends some writes at once and waits for their answers.
+Both variants take turns on the same nodes, so other load on the machine affects them equally. In
+each turn, every connection sends several writes at once and waits for the replies.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ TURNS = 200
 TICKS = os.sysconf("SC_CLK_TCK")
 VALUE = "x" * 64
 
-Frame = Callable[[int, int], bytes]  # of a connection, and the place in its pipeline
+Frame = Callable[[int, int], bytes]  # takes a connection and a position in its pipeline
 
 
 def cpu_seconds(made: Cluster) -> float:
-    """Of all processes of all nodes, since they began."""
+    """Return the CPU time of all processes of all nodes since they started."""
     total = 0
     for node in made.nodes:
         for pid in (node.pid, node.consensus_pid()):
@@ -40,7 +40,7 @@ def cpu_seconds(made: Cluster) -> float:
 
 
 def ways(clock_ms: int) -> Iterator[tuple[str, Frame]]:
-    """A plain write, and the same as a client sends it."""
+    """Yield a plain write, and the same write wrapped as a client would send it."""
     numbers, until_ms = count(1), clock_ms + 3_600_000
 
     def plain(at: int, place: int) -> bytes:

@@ -4,9 +4,9 @@ python -m tests.bench.paired --before DIR [--after DIR] [--nodes 3] [--works SET
                              [--rounds 7] [--pairs 1] [--seconds 2] [--before-flags "..."]
 
 A DIR holds a package with its compiled parts: `git archive COMMIT pyraft_fast | tar x -C DIR`, then
-`cp pyraft_fast/*.so DIR/pyraft_fast`, or build there. Each round loads one, then the other, the
-first one by turns; what is printed is the median of the rounds' ratios, after to before, with the
-middle half of them. `--pairs` starts both anew so many times. It decides nothing.
+`cp pyraft_fast/*.so DIR/pyraft_fast`, or build there. Each round loads both versions, alternating
+which goes first. The output is the median and the quartiles of the rounds' ratios of after to
+before. `--pairs` is how many times both are started afresh. There is no pass or fail.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ PROBE_REQUESTS = 20_000
 
 
 class Version(Ours):
-    """Nodes of the package that lies in `root`."""
+    """Nodes that run the package in `root`."""
 
     def __init__(self, root: Path, nodes: int, flags: Sequence[str]) -> None:
         super().__init__(root.name, str(root), nodes, flags, program=CAS_NODE)
@@ -42,7 +42,7 @@ class Version(Ours):
 
 
 class Seen:
-    """Rate and CPU of every run of one work, by version."""
+    """The rate and CPU time of every run of one workload, by version."""
 
     def __init__(self) -> None:
         self.rates: list[list[float]] = [[], []]
@@ -75,7 +75,7 @@ def spread(before: list[float], after: list[float]) -> str:
 
 
 def run(server: Server, point: Point) -> tuple[float, dict[str, float]]:
-    """One load: rate, and CPU of each process in microseconds an operation."""
+    """Run one load. Return its rate, and each process's CPU microseconds per operation."""
     port, subscribers = server.port(), WORKS[point.work].subscribers
     load.prepare(port, point.work, point.requests)
     generator = load.generator_for(point, "resp")
@@ -91,7 +91,7 @@ def run(server: Server, point: Point) -> tuple[float, dict[str, float]]:
 def up(
     servers: Sequence[Server], keys: int, size: int, prefixes: Sequence[str] = ("key",)
 ) -> Iterator[None]:
-    """The servers run, each with so many keys of each prefix."""
+    """Run the servers inside the block, preloaded with the given number of keys per prefix."""
     with tempfile.TemporaryDirectory() as name:
         try:
             for number, server in enumerate(servers):
@@ -109,7 +109,7 @@ def up(
 def alternate(
     servers: Sequence[Server], point: Point, args: argparse.Namespace, seen: Seen, what: str
 ) -> None:
-    """Load both in turn, in each round the other one first: `args` has `rounds` and `seconds`."""
+    """Load both in turn, alternating which goes first. `args` has `rounds` and `seconds`."""
     rates = [run(server, point)[0] for server in servers]
     point = dataclasses.replace(point, requests=int(min(rates) * args.seconds))
     for turn in range(args.rounds):

@@ -1,4 +1,4 @@
-"""One line that is written over, for people who wait."""
+"""A progress line that overwrites itself."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""What one batch costs the rules of a leader with two followers, in microseconds of CPU.
+"""What one batch costs the core of a leader with two followers, in microseconds of CPU.
 
     python -m tests.bench.raft_core --batches 50000
 
-A batch: propose, take (appends to both), both answers and the own disk, take (commit told to both).
-Only the leader is timed; sealing the record is part of it.
+One batch is: propose, take (appends to both followers), both replies and the leader's own disk,
+take (commit sent to both). Only the leader is timed, including sealing the record.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def leader_of_three() -> Raft:
 
 
 def reply(nid: str, incarnation: int, index: int) -> Message:
-    """A follower has `index` on its disk."""
+    """Return a follower's reply that it has `index` on disk."""
     return Message(
         MessageKind.APPEND_REPLY, nid, "1", 1, index, 0, 0, True, incarnation=incarnation
     )

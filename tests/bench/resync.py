@@ -2,9 +2,9 @@
 
 python -m tests.bench.resync [--keys 1000000] [--usual-seconds 20]
 
-Three nodes hold `--keys` keys of 64 bytes. redis-benchmark writes to the leader without pause; its
-rate is taken first as usual, then while a follower whose files were deleted gets everything again.
-Prints how long that took and the ratio of the rates; decides nothing.
+Three nodes hold `--keys` keys of 64 bytes, and redis-benchmark writes to the leader without pause.
+Its rate is measured first in normal operation, then while a follower whose files were deleted
+catches up. The output is how long that took, and the ratio of the rates. There is no pass or fail.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def applied_commands(node: Node) -> int:
 
 
 def rate_until(node: Node, done: object, seconds_max: float) -> tuple[float, float]:
-    """(writes a second at `node`, seconds) until `done()` or the time is over."""
+    """Measure until `done()` or the time is up. Return (writes per second at `node`, seconds)."""
     assert callable(done)
     began, before = time.monotonic(), applied_commands(node)
     while time.monotonic() - began < seconds_max and not done():
@@ -43,7 +43,7 @@ def in_sync(leader: Node, follower: Node) -> bool:
     try:
         voters = leader.info()["raft_voters"].split(",")
         return follower.nid in voters and int(follower.info()["raft_applied_index"]) >= commit
-    except Exception:  # it is starting or loading: not yet
+    except Exception:  # it is still starting or loading
         return False
 
 

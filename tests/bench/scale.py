@@ -1,10 +1,10 @@
-"""What one group can do on machines of its own: a model of rate and latency, on paper.
+"""A paper model of the rate and latency of one group on dedicated machines.
 
     python -m tests.bench.scale [--clients 200] [--rtt-us 200] [--fsync-us 200]
 
-The CPU figures are measured ones (docs/performance.md says how); network and disk are parameters.
-Every stage is one thread of one process, so the slowest stage bounds the rate: a stage's time for
-an operation is what it spends on the operation itself plus its share of what it spends on a batch.
+The CPU figures are measured (docs/performance.md says how). Network and disk are parameters. Every
+stage is one thread of one process, so the slowest stage limits the rate. A stage's time per
+operation is what it spends on the operation itself, plus a share of what it spends on the batch.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ LEAD_SET_US = 0.2  # and each SET: its bytes are copied, summed and written
 LEAD_SET_PEER_US = 0.1  # and sent
 FOLLOW_BATCH_US = 124.0  # a follower's consensus, each batch
 FOLLOW_SET_US = 0.3
-WAKE_US = 35.0  # to wake a process or a thread that sleeps
+WAKE_US = 35.0  # to wake a sleeping process or thread
 WAKES = 5  # serving to consensus, pen and back, acknowledgement, ring
 BATCH_COMMANDS_MAX = 4096
 
@@ -39,7 +39,7 @@ class Group:
     fsync_us: float
 
     def stages(self, commands: float) -> dict[str, float]:
-        """Microseconds of each stage for one SET, in batches of so many."""
+        """Return each stage's microseconds per SET, in batches of `commands`."""
         peers = self.nodes - 1
         trip = TRIP_US / self.pipeline
         lead = LEAD_BATCH_US + LEAD_PEER_US * peers
@@ -54,9 +54,9 @@ class Group:
         return stages
 
     def alone_us(self) -> float:
-        """Latency of a lone SET: clients and nodes are `rtt_us` from each other.
+        """Return the latency of a lone SET, with clients and nodes `rtt_us` apart.
 
-        The leader's disk and the followers' work at the same time; what a majority takes counts.
+        The leader's disk and the followers work in parallel, so the time for a majority counts.
         """
         own = self.fsync_us
         others = self.rtt_us + FOLLOW_BATCH_US + self.fsync_us if self.nodes > 1 else 0.0
@@ -64,9 +64,9 @@ class Group:
         return self.rtt_us + cpu + WAKES * WAKE_US + max(own, others)
 
     def highest(self) -> tuple[float, float, str]:
-        """SETs a second, commands in a batch, and the stage that bounds the rate.
+        """Return SETs per second, commands per batch, and the stage that limits the rate.
 
-        In a closed loop half of the commands are in the batch under way and half gather meanwhile.
+        In a closed loop, half of the commands are in flight while the other half accumulate.
         """
         commands = min(max(self.clients * self.pipeline / 2, 1.0), BATCH_COMMANDS_MAX)
         stages = self.stages(commands)

@@ -2,8 +2,8 @@
 
     python -m tests.bench.serving [commands] [--digests off|sampled|all]
 
-Connections are fed bytes and their output is thrown away; consensus answers in the same loop.
-So the figures hold parsing, dispatch, batch encoding and decoding, the handler and the reply.
+Connections are fed bytes, their output is discarded, and consensus answers in the same loop. The
+figures therefore cover parsing, dispatch, batch encoding and decoding, the handler and the reply.
 """
 
 from __future__ import annotations
@@ -39,10 +39,10 @@ class Sink:
         return None
 
     def set_write_buffer_limits(self, high: int) -> None:
-        """As a transport does."""
+        """Do nothing. Part of the transport interface."""
 
     def pause_reading(self) -> None:
-        """As a transport does."""
+        """Do nothing. Part of the transport interface."""
 
     resume_reading = pause_reading
 
@@ -55,7 +55,7 @@ def feed(connection: Connection, data: bytes) -> None:
 async def run(
     service: Service, clients: int, depth: int, total: int, command: Callable[[int], list[str]]
 ) -> float:
-    """Seconds of this thread for `total` commands over `clients` connections, `depth` deep."""
+    """Return this thread's seconds for `total` commands on `clients` pipelines of `depth`."""
     pairs = []
     for _ in range(clients):
         connection, sink = Connection(service.front), Sink()

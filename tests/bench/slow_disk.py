@@ -1,11 +1,11 @@
-"""How much of redis' rate is left with which disk? Both get the same one, and the load in turn.
+"""Our rate relative to Redis as the disk gets slower. Both get the same disk and load, in turn.
 
 python -m tests.bench.slow_disk [--nodes 1,3] [--more 0,100,200] [--works SET:1] [--rounds 6]
                                 [--seconds 1.5] [--pairs 2]
 
-`--more` is in microseconds: what each sync takes beyond what it takes here. The
-reference is redis-server with `appendfsync always`; what is printed is the median of the rounds'
-ratios to it, with the middle half of them. It decides nothing.
+`--more` is the microseconds added to each sync. The reference is redis-server with `appendfsync
+always`. The output is the median and the quartiles of the rounds' ratios to it. There is no pass or
+fail.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ KEYS: Final = 100_000
 
 
 def library(folder: Path) -> Path:
-    """The slower disk, compiled."""
+    """Compile the library that slows down syncs."""
     made = folder / "slow_sync.so"
     compiler = os.environ.get("CC", "cc").split()
     flags = ["-O2", "-shared", "-fPIC", "-Wall", "-Wextra", "-o", str(made), str(SOURCE)]

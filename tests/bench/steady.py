@@ -1,10 +1,11 @@
-"""Does anything cost an election? Full load with snapshots, beside handlers that stall.
+"""Does anything cause an election? Full load with snapshots, and handlers that stall.
 
 python -m tests.bench.steady [--seconds 600] [--nodes 3] [--log-max 100000]
 
-redis-benchmark writes without pause to the leader (50 clients, pipelines of 16) while, in turn,
-nothing else happens, a handler sleeps 5 s on every node, and one runs a full garbage collection
-over a million objects. An election shows as a new term. Prints what was seen; decides nothing.
+redis-benchmark writes to the leader without pause (50 clients, pipelines of 16) through three
+phases. In the first, nothing else happens. In the second, a handler sleeps 5 s on every node. In
+the third, a handler runs a full garbage collection over a million objects. An election shows as a
+new term. The script prints what it saw.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ LOAD = ["-t", "set", "-c", "50", "-P", "16", "-d", "64", "-r", "100000", "-n", "
 
 
 class Load(threading.Thread):
-    """redis-benchmark over and over until told to end."""
+    """Runs redis-benchmark repeatedly until told to stop."""
 
     def __init__(self, port: int) -> None:
         super().__init__(daemon=True)
@@ -73,7 +74,7 @@ class Load(threading.Thread):
 
 
 def phase(cluster: Cluster, name: str, seconds: float, every: float, words: list[str]) -> bool:
-    """Load for some seconds, `words` sent now and then; False when there was an election."""
+    """Apply load, and send `words` now and then. Return False if there was an election."""
     leader = cluster.leader()
     before = leader.info()["raft_term"]
     written = int(leader.info("stats")["total_commands_processed"])

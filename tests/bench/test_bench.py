@@ -1,4 +1,4 @@
-"""`pyraft-fast bench` as people run it, with next to nothing to measure."""
+"""`pyraft-fast bench` as users run it, with a minimal workload."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ def test_ctrl_c_ends_what_was_started_and_prints_what_there_is(tmp_path: Path) -
 
 
 class Standing(threading.Thread):
-    """A server that answers each request, but stands still once for a while."""
+    """A server that answers every request, but stalls once."""
 
     def __init__(self, seconds: float) -> None:
         super().__init__(daemon=True)
@@ -134,7 +134,7 @@ def test_a_pause_is_charged_to_every_request_that_was_due_in_it() -> None:
 
 def test_clients_connect_one_after_the_other() -> None:
     asked: list[bytes] = []
-    waiting: list[socket.socket] = []  # the listener, where the next came before the answer
+    waiting: list[socket.socket] = []  # the listener, if the next client connected before the reply
 
     def serve(listener: socket.socket) -> None:
         for _ in range(5):
@@ -165,11 +165,11 @@ def test_ports_are_free_and_programs_are_ended(tmp_path: Path) -> None:
     program = Program([sys.executable, "-c", code], tmp_path / "stubborn")
     program.kill()
     assert program.process.returncode == -signal.SIGKILL
-    program.stop()  # once more is no harm
+    program.stop()  # stopping twice is harmless
 
 
 class Short(Server):
-    """A server whose program ends at once."""
+    """A server whose process exits at once."""
 
     def start(self, folder: Path) -> None:
         self.launch([sys.executable, "-c", "raise SystemExit('no such flag')"], folder)
