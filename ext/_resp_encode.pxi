@@ -373,6 +373,17 @@ cdef inline bint is_direct(Py_ssize_t size) noexcept:
     return size <= REPLY_BYTES_MAX - OUT_FEW
 
 
+cpdef bytes drain(bytearray out):
+    """Empty `out` and return its contents. Raises BufferError if a view of it exists."""
+    if out is None:
+        raise TypeError("replies are taken from a bytearray")
+    cdef bytes taken = PyBytes_FromStringAndSize(
+        PyByteArray_AS_STRING(out), PyByteArray_GET_SIZE(out)
+    )
+    PyByteArray_Resize(out, 0)
+    return taken
+
+
 cpdef encode_into(bytearray out, object value, int proto=2, object source=None):
     """Append the reply for a value to `out`, in RESP `proto` (2 or 3).
 

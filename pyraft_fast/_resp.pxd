@@ -59,4 +59,5 @@ cdef class Parser(_Inbox):
     cdef int read_bulks(self) except -2
 
 
+cpdef bytes drain(bytearray out)
 cpdef encode_into(bytearray out, object value, int proto=*, object source=*)

@@ -16,7 +16,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyraft_fast._resp import Parser, ReplyParser, encode, encode_command, encode_into
+from pyraft_fast._resp import Parser, ReplyParser, drain, encode, encode_command, encode_into
 from pyraft_fast.errors import (
     ClusterDown,
     CommandError,
@@ -213,6 +213,14 @@ def test_errors_name_the_handler_where_it_is_known() -> None:
         assert out == encode(value, 2, row) == resp_twin.encode(value, 2, row)
     too_long = f"-ERR a reply has at most {REPLY_BYTES_MAX} bytes, and that of 'mine' is longer\r\n"
     assert encode(bytes(REPLY_BYTES_MAX), 3, row) == too_long.encode()
+
+
+def test_drain_empties_the_buffer_for_further_replies() -> None:
+    out = bytearray()
+    for value in (True, "x" * 5000, 7):
+        encode_into(out, value)
+        assert (drain(out), out) == (encode(value), b"")
+    assert drain(out) == b""
 
 
 def test_encode_into_appends() -> None:

@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._resp cimport Parser, encode_into
+from pyraft_fast._resp cimport Parser, drain, encode_into
 from pyraft_fast.serving.replica.bounds cimport Bounds
 from pyraft_fast.serving.clients.front cimport Front
 from pyraft_fast.serving.replica.origin cimport Origin

@@ -20,7 +20,7 @@ from collections.abc import Callable
 from itertools import takewhile
 from typing import Any, Final
 
-from pyraft_fast._resp import Parser, encode_into
+from pyraft_fast._resp import Parser, drain, encode_into
 from pyraft_fast.address import address_of
 from pyraft_fast.errors import CommandError, ProtocolError, RaftException
 from pyraft_fast.future import Future
@@ -292,7 +292,7 @@ class Connection(Origin):
 
     def _find(self, name: str) -> Any:
         """The row of a command, or None."""
-        if self.transaction is not None:
+        if self.transaction is not None and self.transaction.offset != self.offset:
             return self.rows.find(name, self.transaction.offset)
         row = self.known.get(name)
         return self.rows.find(name, self.offset) if row is None else row
@@ -502,11 +502,14 @@ class Connection(Origin):
 
     def _send(self, transport: Transport) -> bool:
         """Write `out`, or hold it back. Returns True if this ended the connection."""
-        out = self.out
-        is_small = len(out) < SMALL_OUTPUT_BYTES
+        is_small = len(self.out) < SMALL_OUTPUT_BYTES
         if is_small and self.writing_paused and not (self.closing or self.has_ended):
             return False  # each queued write costs the transport hundreds of bytes
-        self.out = bytearray()
+        out: bytes | bytearray
+        if is_small:
+            out = drain(self.out)  # uvloop has a fast path for bytes
+        else:
+            out, self.out = self.out, bytearray()
         front = self.front
         front.stats.bytes_out += len(out)
         if front.reader.holder is not None and front.reader.holder.hold(self, out, len(out)):
@@ -517,7 +520,7 @@ class Connection(Origin):
             # Send the last answer and the FIN in one packet. Otherwise the client might send
             # another command in between, and could not know whether it ran.
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
-        transport.write(bytes(out) if is_small else out)  # uvloop has a fast path for bytes
+        transport.write(out)
         if is_last:
             transport.close()
             return True
@@ -572,7 +575,7 @@ class Connection(Origin):
         self.close()
         return True
 
-    def release(self, answer: bytearray) -> None:
+    def release(self, answer: bytes | bytearray) -> None:
         """Send output that a majority's digests have confirmed."""
         self.unconfirmed -= 1
         if self.transport is not None:

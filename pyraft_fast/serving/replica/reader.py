@@ -135,14 +135,14 @@ class Reader:
         group = reads[0][0]
         if not group.confirmed or not origin.may_read():
             return
-        host = self.host
-        stopwatch = self.stopwatch
+        host, stopwatch = self.host, self.stopwatch
+        store = host.store
         warm = 0  # upcoming reads whose keys are prefetched
         self.reading = True
         stopwatch.start()
         try:
             with host.data_lock:
-                host.store.begin_read(self.read_queue.clock_ms)
+                store.begin_read(self.read_queue.clock_ms)
                 while reads:
                     group, row, words = reads[0]
                     if not group.confirmed:
@@ -151,7 +151,7 @@ class Reader:
                         self.postponed.append(origin)
                         break
                     if warm == 0:
-                        warm = warm_reads(host.store.data, reads)
+                        warm = warm_reads(store.data, reads)
                     warm -= 1
                     if not row.write:
                         origin.pop_read(row)
