@@ -11,7 +11,7 @@ ARGS ?=
 BIN = $(VENV)/bin
 # setup.py compiles some modules of these packages, and inlines their constants and those of
 # limits.py.
-ROOMS = core consensus machines rdb serving/* storage worker worker/*
+ROOMS = core consensus machines rdb serving/* sharding storage worker worker/*
 COMPILED = pyraft_fast/limits.py $(wildcard $(ROOMS:%=pyraft_fast/%/*.py))
 SOURCES = setup.py pyproject.toml pyraft_fast/version.py $(wildcard ext/* pyraft_fast/*.pxd $(ROOMS:%=pyraft_fast/%/*.pxd)) $(COMPILED)
 

@@ -1,10 +1,10 @@
 """Builds the compiled hot path. The rest of the package is described in pyproject.toml.
 
-Codecs, shared memory and sockets are written in Cython (`ext`). Everything else is Python. Modules
+Codecs, shared memory and data structures are written in Cython (`ext`). The rest is Python. Modules
 that run for every command or batch are compiled unchanged, so tests and the simulator can run the
 same source. Cython compiles the serving classes, using the types in their .pxd files. mypyc
-compiles the per-batch consensus code and the Redis command handlers. Coroutines are not compiled,
-because they would miss some exceptions that asyncio throws into them.
+compiles the per-batch consensus code, the Redis command handlers and the slot checks. Coroutines
+are not compiled, because they would miss some exceptions that asyncio throws into them.
 """
 
 import hashlib
@@ -83,6 +83,7 @@ HANDLERS = [
     "pyraft_fast/rdb/streams.py",
     "pyraft_fast/rdb/values.py",
     "pyraft_fast/rdb/writing.py",
+    "pyraft_fast/sharding/router.py",
     "pyraft_fast/worker/notifications/channels.py",
     "pyraft_fast/worker/commands/expiry.py",
     "pyraft_fast/worker/commands/hashes.py",

@@ -64,6 +64,25 @@ cdef int slot_of_other(object key) except -1:
     return slot_of_bytes(data, len(data))
 
 
+cdef inline int slot_of_keys(words, Py_ssize_t at, Py_ssize_t last, Py_ssize_t step) except -3:
+    cdef int found = NONE, slot
+    while at <= last:
+        slot = slot_of_key(words[at])
+        at += step
+        if found != NONE and slot != found:
+            return CROSS
+        found = slot
+    return found
+
+
+cdef inline int digit_of(object word) noexcept:
+    """The value of a word that is a single digit, or else -1."""
+    if type(word) is str and PyUnicode_IS_ASCII(word) and PyUnicode_GET_LENGTH(word) == 1:
+        if c'0' <= PyUnicode_1BYTE_DATA(word)[0] <= c'9':
+            return PyUnicode_1BYTE_DATA(word)[0] - c'0'
+    return -1
+
+
 @cython.binding(True)  # otherwise Python 3.13 reports a different signature
 def slot_of(key, /):
     """Return the slot of a key."""
@@ -83,11 +102,13 @@ cdef class Route:
     """Finds the slot of one command's calls.
 
     `table` has a zero for each slot that is served without further checks. `keys` is either the
-    first position, last position and step of the keys, or a function that returns them.
+    first position, last position and step of the keys, or a function that returns them. If the
+    word at `count_at` says how many keys follow it, as in EVAL, most calls need no function.
     """
 
-    def __cinit__(self, bytearray table not None, keys, /):
+    def __cinit__(self, bytearray table not None, keys, Py_ssize_t count_at=0, /):
         self._table = table
+        self._count_at = count_at
         if callable(keys):
             self._keys_of, keys = keys, (0, -1, 1)
         self._first, self._last, self._step = keys
@@ -96,18 +117,16 @@ cdef class Route:
 
     cpdef int slot(self, words) except -3:
         """Return the slot of a call, NO_SLOT or CROSS_SLOT."""
-        cdef int found = NONE, slot
+        cdef Py_ssize_t count = len(words), last
+        if 0 < self._count_at < count:
+            last = self._count_at + digit_of(words[self._count_at])
+            if self._count_at <= last < count:
+                return slot_of_keys(words, self._count_at + 1, last, 1)
         if self._keys_of is not None:
             words = self._keys_of(words)
-        cdef Py_ssize_t at = self._first, count = len(words)
-        cdef Py_ssize_t last = count + self._last if self._last < 0 else min(self._last, count - 1)
-        while at <= last:
-            slot = slot_of_key(words[at])
-            at += self._step
-            if found != NONE and slot != found:
-                return CROSS
-            found = slot
-        return found
+            count = len(words)
+        last = count + self._last if self._last < 0 else min(self._last, count - 1)
+        return slot_of_keys(words, self._first, last, self._step)
 
     cpdef bint is_served(self, words) except -1:
         """Whether all keys of a call are in one slot that needs no further checks."""

@@ -14,6 +14,8 @@ from pyraft_fast.sharding.router import Router
 from pyraft_fast.sharding.shared import CHANGES, FUNCTION
 from pyraft_fast.sharding.state import ENTRY
 from pyraft_fast.worker.acl.acting import CARRIERS
+from pyraft_fast.worker.commands.once import CARRIED
+from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.data.watches import WATCH
 from pyraft_fast.worker.marks import marks_of
@@ -44,20 +46,18 @@ def guarded(router: Router, name: str, handler: Handler, run: Handler, writes: b
             router.note_write(name, words)
         return run(node, words)
 
-    def script(node: Any, words: Words) -> Any:
-        slot = router.slot(name, words)
-        router.check(slot)
-        router.script_slot = slot
-        try:
-            return run(node, words)
-        finally:
-            router.script_slot = None
+    def once(node: Any, words: Words) -> Any:
+        carried = words[CARRIED:]
+        inner = router.route(str(carried[0]).lower()) if carried else None
+        return (run if inner is not None and inner.is_served(carried) else checked)(node, words)
 
     route = router.route(name)
     if route is None:
         return checked if name in keys.UNSUPPORTED else run
     if name in SCRIPTS:
-        return script
+        return partial(router.run_script, name, run)
+    if name == ONCE:
+        return once
     return checked if name in keys.SORTS or waits(handler) else Checked(route, run, checked).run
 
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from pyraft_fast._routing import Route
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import RELAY_BYTES_MAX
 from pyraft_fast.worker.acl.categories import GEO_OPTIONS, ours
@@ -21,6 +21,7 @@ LISTINGS: Final = frozenset({"dbsize", "keys", "randomkey", "scan"})
 UNSUPPORTED: Final = frozenset(
     {"getdump", "psync", "swapdb", "sync", "tget", "tls", "tmk", "trm", "tset"}
 )
+REFUSABLE: Final = UNSUPPORTED | SORTS | {"publish"}  # `unsupported` refuses no other command
 _BY_OPTION: Final = frozenset({"memory", "sort", *GEO_OPTIONS})
 _UNROUTED: Final = frozenset({EVICT, "sunsubscribe"})
 
@@ -32,12 +33,12 @@ def has_keys(name: str) -> bool:
     return name in OURS and name not in _UNROUTED and OURS[name].keys != NO_KEYS
 
 
-def finder(name: str) -> Callable[[Words], list[Any]] | tuple[int, int, int]:
-    """The `keys` argument of a command's `Route`."""
+def make_route(name: str, table: bytearray) -> Route:
+    """Make the route of a command that has keys."""
     keys = OURS[name].keys
     if name in _BY_OPTION or keys.count_at or not keys.step:
-        return partial(keys_of, name)
-    return keys.first, keys.last, keys.step
+        return Route(table, partial(keys_of, name), 0 if keys.first else keys.count_at)
+    return Route(table, (keys.first, keys.last, keys.step))
 
 
 def keys_of(name: str, words: Words) -> list[Any]:

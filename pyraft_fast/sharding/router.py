@@ -14,14 +14,23 @@ from typing import Any, Final
 from pyraft_fast._routing import CROSS_SLOT, NO_SLOT, Route, slot_of
 from pyraft_fast.errors import ClusterDown, CommandError, CrossSlot, RaftException, TryAgain
 from pyraft_fast.limits import SLOTS
-from pyraft_fast.sharding import keys
 from pyraft_fast.sharding.codec import decode, encode
+from pyraft_fast.sharding.keys import (
+    FLUSHES,
+    LISTINGS,
+    REFUSABLE,
+    has_keys,
+    keys_of,
+    make_route,
+    unsupported,
+)
 from pyraft_fast.sharding.state import ENTRY, FIRST, FROZEN, KEY, STORE, State
 from pyraft_fast.sharding.topology import Topology
 from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.data.agreement import unpinned
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.gate import Caller, Signature
+from pyraft_fast.worker.records import OURS
 from pyraft_fast.worker.words import Handler, Words
 
 # The status of a slot. Commands run in the first two.
@@ -52,14 +61,15 @@ class Router:
         self.table = bytearray([ELSEWHERE]) * SLOTS
         self.topology = Topology()
         self.touched: Touched | None = None  # only on the node that drives a move
-        self.script_slot: int | None = None  # while a script runs
         self.commands: dict[str, Handler] = {}  # these replace built-in ones, and run locally
         self.on_change: Callable[[], None] = lambda: None
         self.obstacle = ""  # why the group has not joined yet
         self.relayed: dict[str, int] = {}  # the last batch of messages from each foreign node
         self._gate = store.databases.gate
         self._switched = switched
-        self._routes: dict[str, Route] = {}
+        self._routes: dict[str, Route | None] = {}
+        self._script_slot: int | None = None  # while a script runs
+        self._script_table = bytearray([ELSEWHERE]) * SLOTS  # `table`, for that slot alone
 
     # State
 
@@ -100,6 +110,7 @@ class Router:
         if state.incoming is not None:
             state.incoming.attempt.move.slots.mark(self.table, ARRIVING)
         self.topology.follow(state)
+        self._gate.keyless.clear()
         if before is None:
             self._gate.router = self
             self.store.changes.hides_expiry = self._expired
@@ -108,8 +119,8 @@ class Router:
 
     def route(self, name: str) -> Route | None:
         """The route of a command that has keys."""
-        if name not in self._routes and self.state is not None and keys.has_keys(name):
-            self._routes[name] = Route(self.table, keys.finder(name))
+        if name not in self._routes and self.state is not None and name in OURS:
+            self._routes[name] = make_route(name, self.table) if has_keys(name) else None
         return self._routes.get(name)
 
     def slot(self, name: str, words: Words) -> int:
@@ -117,28 +128,41 @@ class Router:
         route = self.route(name)
         return NO_SLOT if route is None else route.slot(words)
 
-    def common_slot(self, commands: Iterable[tuple[Signature, Words]]) -> int | None:
-        """The slot of a transaction, if it has keys. Raises CrossSlot."""
-        slots = {self.slot(command.name, words) for command, words in commands} - {NO_SLOT}
-        if len(slots) > 1 or CROSS_SLOT in slots:
-            raise CrossSlot
-        return slots.pop() if slots else None
+    def common_slot(self, commands: Iterable[tuple[Signature, Words]]) -> tuple[int | None, bool]:
+        """The slot of a transaction, if any, and whether all its commands have keys.
+
+        Raises CrossSlot.
+        """
+        common, all_have_keys = None, True
+        for command, words in commands:
+            slot = self.slot(command.name, words)
+            if slot == NO_SLOT:
+                all_have_keys = False
+            elif slot == CROSS_SLOT or common not in (None, slot):
+                raise CrossSlot
+            else:
+                common = slot
+        return common, all_have_keys
 
     # When a command arrives
 
     def admit(self, caller: Caller, command: Signature, words: Words) -> Any:
         """The gate's verdict on a command that is not simply in a served slot."""
         if caller.is_nested:
-            return None if self.script_slot is None else self._admit_from_script(command, words)
+            return None if self._script_slot is None else self._admit_from_script(command, words)
         if caller.is_resuming:
             return None
         if self.state is None or not self.state.cluster:
             return self._admit_early(caller, command)
-        slot = self.slot(command.name, words)
+        name = command.name
+        slot = self.slot(name, words)
         if slot == NO_SLOT:
-            if caller.is_queueing and command.name in {*self.commands, *keys.FLUSHES}:
-                return CommandError("Command not allowed inside a transaction")
-            return keys.unsupported(command.name, words)
+            if name in self.commands or name in FLUSHES:
+                if caller.is_queueing:
+                    return CommandError("Command not allowed inside a transaction")
+            elif name not in REFUSABLE and self.route(name) is None:
+                self._gate.keyless.add(name)
+            return unsupported(name, words)
         if slot == CROSS_SLOT:
             return CrossSlot()
         status = self.table[slot]
@@ -198,26 +222,46 @@ class Router:
         touched = self.touched
         if touched is None:
             return
-        for key in keys.keys_of(name, words):
+        for key in keys_of(name, words):
             if self.table[slot_of(key)] == LEAVING:
                 if name == ONCE:
                     touched.sessions[str(words[1])] = None
                 with contextlib.suppress(TypeError):  # unhashable, so its handler fails as well
                     touched.keys[key] = None
 
+    def run_script(self, name: str, run: Handler, node: Any, words: Words) -> Any:
+        """Run a script's command, and keep its calls in the slot of its keys."""
+        slot = self.slot(name, words)
+        self.check(slot)
+        self._confine_script(slot)
+        try:
+            return run(node, words)
+        finally:
+            self._confine_script(None)
+
+    def _confine_script(self, slot: int | None) -> None:
+        """Set the slot of the running script: NO_SLOT before its first key, None at its end."""
+        before, self._script_slot = self._script_slot, slot
+        if before is not None and before != NO_SLOT:
+            self._script_table[before] = ELSEWHERE
+        if slot is not None and slot != NO_SLOT:
+            self._script_table[slot] = self.table[slot]
+
     def _admit_from_script(self, command: Signature, words: Words) -> RaftException | None:
         """Keep a script in one slot. It can store these errors, so they name no address."""
         name = command.name
-        if name in keys.LISTINGS or name in keys.FLUSHES:
+        if name in LISTINGS or name in FLUSHES:
             return CommandError(f"{name.upper()} is not allowed from scripts in cluster mode")
-        error, slot = keys.unsupported(name, words), self.slot(name, words)
+        error, slot = unsupported(name, words), self.slot(name, words)
         if error is not None or slot == NO_SLOT:
             return error
-        if slot == CROSS_SLOT or self.script_slot not in (NO_SLOT, slot):
+        if slot == CROSS_SLOT or self._script_slot not in (NO_SLOT, slot):
             return CommandError("Script attempted to access keys that do not hash to the same slot")
         if self.table[slot] > LEAVING:
             return CommandError("Script attempted to access a non local key in a cluster node")
-        self.script_slot = slot
+        self._confine_script(slot)
+        if name not in self._gate.script_routes and name not in REFUSABLE:
+            self._gate.script_routes[name] = make_route(name, self._script_table)
         if command.write:
             self.note_write(name, words)
         return None

@@ -1,3 +1,5 @@
+cimport cython
+
 from pyraft_fast._routing cimport Route
 
 
@@ -32,10 +34,13 @@ cdef class Gate:
     cdef public object clock
     cdef public object startup
     cdef public object router
+    cdef public set keyless
+    cdef public dict script_routes
     cdef public object closed
     cdef public bint loading
     cdef public bint is_full
     cdef public double paused_until
     cdef public bint pauses_all
 
+    @cython.locals(route=Route, is_served=bint)
     cpdef admit(self, Caller caller, Signature command, words)

@@ -88,6 +88,9 @@ class Gate:
         self.clock = clock
         self.startup: Startup | None = None
         self.router: Routing | None = None
+        # The router fills these two, so that frequent commands need not ask it again.
+        self.keyless: set[str] = set()  # commands that any group runs, except in a script
+        self.script_routes: dict[str, Route] = {}  # these serve only the running script's slot
         self.closed: RaftException | None = None  # the node stops, or has left the cluster
         self.loading = False  # the data are incomplete
         self.is_full = False  # `maxmemory` is reached
@@ -121,12 +124,18 @@ class Gate:
             verdict = caller.denial(command, words)
             if verdict is not None:
                 return verdict
-        if self.router is not None and not (
-            command.route is not None and command.route.is_served(words)
-        ):
-            verdict = self.router.admit(caller, command, words)
-            if verdict is not None:
-                return verdict
+        if self.router is not None:
+            route = command.route
+            if route is None and caller.is_nested:
+                route = self.script_routes.get(command.name)
+            if route is not None:
+                is_served = route.is_served(words)
+            else:
+                is_served = not caller.is_nested and command.name in self.keyless
+            if not is_served:
+                verdict = self.router.admit(caller, command, words)
+                if verdict is not None:
+                    return verdict
         # A script in the log runs on every node. If node 2 refused its SET for lack of memory
         # and node 1 did not, their data would differ. So one node's state counts only below.
         if caller.is_nested:

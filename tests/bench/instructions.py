@@ -7,6 +7,7 @@ node is suspended, so batches have the same size in every run, however busy the 
 The flags go to the node: `. --group 0` includes the slot checks of a cluster with several groups.
 """
 
+import hashlib
 import os
 import re
 import signal
@@ -14,24 +15,40 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 from contextlib import ExitStack
+from itertools import count
 from pathlib import Path
 
 from pyraft_fast._resp import encode_command
 from tests.process.cluster import ROOT, Node, eventually
 
 CLIENTS, VALUE = 50, "x" * 64
-REPLIES = {"SET": b"+OK\r\n", "GET": f"${len(VALUE)}\r\n{VALUE}\r\n".encode()}
+OK = b"+OK\r\n"
+SCRIPT = "return redis.call('set', KEYS[1], ARGV[1])"
+SHA = hashlib.sha1(SCRIPT.encode()).hexdigest()
+NUMBERS, UNTIL_MS = count(1), int(time.time() + 3000) * 1000
+# For each workload: the commands for one key, and their replies.
+WORKS = {
+    "SET": (lambda key: [["SET", key, VALUE]], OK),
+    "GET": (lambda key: [["GET", key]], f"${len(VALUE)}\r\n{VALUE}\r\n".encode()),
+    "EVALSHA": (lambda key: [["EVALSHA", SHA, 1, key, VALUE]], OK),
+    "MULTI": (
+        lambda key: [["MULTI"], ["SET", key, VALUE], ["EXEC"]],
+        OK + b"+QUEUED\r\n*1\r\n" + OK,
+    ),
+    "RAFT.ONCE": (lambda key: [["RAFT.ONCE", key, next(NUMBERS), UNTIL_MS, "SET", key, VALUE]], OK),
+}
 CALLGRIND = "valgrind", "-q", "--tool=callgrind", "--instr-atstart=no", "--callgrind-out-file=out"
 
 
 def load(process, clients, name, depth, rounds):
-    expected = REPLIES[name] * depth
+    commands_for, reply = WORKS[name]
+    expected = reply * depth
     for _ in range(rounds):
         process.send_signal(signal.SIGSTOP)
         for number, client in enumerate(clients):
-            rest = [VALUE] if name == "SET" else []
-            commands = ([name, f"key:{number}:{at}", *rest] for at in range(depth))
+            commands = (one for at in range(depth) for one in commands_for(f"key:{number}:{at}"))
             client.sendall(b"".join(map(encode_command, commands)))
         process.send_signal(signal.SIGCONT)
         for client in clients:
@@ -48,7 +65,7 @@ def measure(process, folder, clients, name, depth):
     control(process, "--zero")
     load(process, clients, name, depth, rounds)
     control(process, "--dump")
-    dump = max(folder.glob("out.*"))
+    dump = max(folder.glob("out.*"), key=lambda path: int(path.suffix[1:]))
     total = int(re.search(r"(?m)^(?:summary|totals): (\d+)", dump.read_text())[1])
     return f"{name} P={depth}: {total // (rounds * CLIENTS * depth):,}"
 
@@ -65,10 +82,11 @@ def main():
         stack.callback(process.kill)
         admin = stack.enter_context(node.client())
         eventually(lambda: admin.set("ready", 1), 120)
+        admin.script_load(SCRIPT)
         address = "127.0.0.1", node.port
         clients = [stack.enter_context(socket.create_connection(address)) for _ in range(CLIENTS)]
         control(process, "--instr=on")
-        for name in REPLIES:
+        for name in WORKS:
             for depth in (1, 16):
                 print(measure(process, folder, clients, name, depth), flush=True)
         listener = stack.enter_context(socket.create_connection(address))

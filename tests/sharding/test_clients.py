@@ -66,6 +66,20 @@ def test_refusals(two, command, error):
         two.ask(0, *command.format(own=own, other=other).split())
 
 
+def test_a_command_that_ran_once_is_still_checked_where_it_is_forbidden(two):
+    with two[0].client() as client:
+        for _ in range(2):
+            assert client.keys("nothing") == []
+            assert client.execute_command("CLUSTER", "KEYSLOT", "b") == slot_of("b")
+            assert client.eval("return 1", 0) == 1
+            with pytest.raises(redis.ResponseError, match="not allowed from scripts"):
+                client.eval("return redis.call('keys', '*')", 0)
+            with pytest.raises(redis.ResponseError, match="not allowed inside a transaction"):
+                client.pipeline().execute_command("CLUSTER", "KEYSLOT", "b").execute()
+            with pytest.raises(MovedError):
+                client.eval("return 1", 1, "foo")
+
+
 def test_redis_tools(two):
     two.wait_for_map()
     check = subprocess.check_output(["redis-cli", "--cluster", "check", two[0].addr], text=True)

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from pyraft_fast import RaftNode, raft
-from pyraft_fast._routing import slot_of
-from pyraft_fast.errors import CommandError, ConfigError, Moved, TryAgain
+from pyraft_fast._routing import CROSS_SLOT, NO_SLOT, slot_of
+from pyraft_fast.errors import CommandError, ConfigError, Moved, ReplyError, TryAgain
 from pyraft_fast.moving.rebalance import plan
 from pyraft_fast.sharding import chunks, keys
 from pyraft_fast.sharding.backups import merge
@@ -181,6 +181,32 @@ def test_handlers_that_a_program_adds_later_are_refused(moving, handler):
     run = guarded(moving[0].router, "put", handler, handler, True)
     with pytest.raises(CommandError, match="its keys are not known"):
         run(moving[0].node, ["put", "a", "1"])
+
+
+def test_scripts_stay_in_their_slot_however_often_they_call_a_command(moving):
+    source = moving[0]
+    script = "redis.call('incr',KEYS[1]);return(redis.call('incr',ARGV[1]))"
+    assert source.run(f"eval {script} 1 b b") == 3
+    for line in (f"eval {script} 1 b c", f"eval {script} 1 c b"):
+        with pytest.raises(ReplyError, match="same slot"):
+            source.run(line)
+    assert source.run(f"eval {script} 1 d {{d}}2") == 1
+    assert list(source.router.touched.keys) == ["d", "{d}2"]  # the move must copy these
+    source.log("freeze", 1)
+    with pytest.raises(ReplyError, match="non local key"):
+        source.run("eval redis.call('incr','d') 0")
+
+
+def test_routes_agree_with_the_keys_of_commands_that_count_them():
+    dice, table = Random(1), bytearray(16384)
+    names = [name for name, one in OURS.items() if one.keys.count_at and keys.has_keys(name)]
+    pool = ["0", "1", "1", "2", "3", "9", "10", "01", "-1", "", "é", 1, b"1", "{k}a", "{k}b", "x"]
+    assert {"evalsha", "lmpop", "zunionstore"} <= set(names)
+    for _ in range(20_000):
+        words = [dice.choice(names), *dice.choices(pool, k=dice.randrange(7))]
+        slots = set(map(slot_of, keys.keys_of(words[0], words))) or {NO_SLOT}
+        expected = slots.pop() if len(slots) == 1 else CROSS_SLOT
+        assert keys.make_route(words[0], table).slot(words) == expected, words
 
 
 def test_every_command_on_data_has_a_rule():

@@ -152,6 +152,8 @@ class Pair:
     def wrap(self, form, words, session, node):
         if form == "multi":
             return [["multi"], words, ["exec"]]
+        if form == "mixed":  # a command without keys takes another path
+            return [["multi"], words, ["ping"], ["exec"]]
         if form == "script":
             return [["eval", "return redis.call(unpack(ARGV))", 1, words[1], *words]]
         if form == "once" and node.service is not None:
@@ -179,7 +181,9 @@ class Pair:
                 node = self.at(moved[0].split()[2]) if moved else None
                 self.counts["redirections"] += bool(moved)
             else:
-                ending = self.world.now, Outcome.OK, reply[0] if form == "multi" else reply
+                value = reply[0] if form in ("multi", "mixed") else reply
+                require(not isinstance(value, ReplyError), "EXEC is refused as a whole", reply)
+                ending = self.world.now, Outcome.OK, value
                 self.counts["repeated writes"] += has_doubts and form == "once"
                 break
             await asyncio.sleep(0.005)
@@ -197,7 +201,7 @@ class Pair:
             if self.random.random() < 0.3:
                 await self.call(["get", key], choice(["plain", "multi"]))
             else:
-                form = choice(["plain", "multi", "script", "once", "once"])
+                form = choice(["plain", "multi", "mixed", "script", "once", "once"])
                 await self.call(writes[key[0]], form, (name, number))
             await asyncio.sleep(self.random.random() * 0.04)
 

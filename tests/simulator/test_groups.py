@@ -5,6 +5,7 @@ from collections import Counter
 
 import pytest
 
+from pyraft_fast.serving.clients import transactions
 from pyraft_fast.sharding import chunks
 from pyraft_fast.sharding.moves import Moves
 from pyraft_fast.sharding.router import Router
@@ -23,6 +24,7 @@ def never_taken(self, token: str, number: int, message: str) -> bool:
 BUGS = {
     "changes are not copied": (Router, "note_write", lambda *_: None),
     "slots are checked only on arrival": (Router, "check", lambda *_: None),
+    "EXEC is redirected command by command": (transactions, "REDIRECTIONS", ()),
     "sessions stay behind": (chunks, "_put_sessions", lambda *_: None),
     "the source thaws by itself": (Moves, "do_settle", never_taken),
 }
@@ -39,7 +41,8 @@ def test_histories_are_linearizable_while_slots_move():
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_broken_move_is_noticed(bug, monkeypatch):
     monkeypatch.setattr(*BUGS[bug])
-    with pytest.raises(Broken, match=r"linearizable|one owner|left behind|every move ends"):
+    rules = r"linearizable|one owner|left behind|every move ends|as a whole|a client may see"
+    with pytest.raises(Broken, match=rules):
         for seed in range(30):
             simulate(seed)
 

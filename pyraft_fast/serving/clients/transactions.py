@@ -14,9 +14,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._resp import encode_into
 from pyraft_fast.errors import (
+    ClusterDown,
     CommandError,
     CrossSlot,
     ExecAbort,
+    Moved,
     NoPerm,
     OutOfMemory,
     RaftException,
@@ -38,6 +40,7 @@ if TYPE_CHECKING:
 
 SELECT: Final = "select"
 QUEUED: Final = Status("QUEUED")
+REDIRECTIONS: Final = (Moved, ClusterDown)  # what `Router.check` raises
 # Commands about the node or the connection that answer at once, and so can run like reads
 INLINE: Final = frozenset(
     {"cluster", "command", "info", "lastsave", "latency", "lolwut", "memory", "module", "pubsub"}
@@ -66,6 +69,7 @@ class Transaction(Origin):
         self._is_awaited = False  # the connection is blocked until EXEC is answered
         self._watch: Watch | None = None  # that must be intact
         self.slot: int | None = None  # of its keys, if there are several groups
+        self._all_have_keys = False
         connection.caller.is_queueing = True
 
     def accept(self, connection: Connection, row: Row, words: list[str]) -> bool:
@@ -131,7 +135,9 @@ class Transaction(Origin):
         for row, _ in self.commands:
             row.tally.calls += 1
         writes = any(row.write for row, _ in self.commands)
-        if watched is not None or (writes and self.slot is not None):
+        # If the slot moves before the batch is applied, each command with a key refuses to run.
+        # A PUBLISH among them would run anyway, so then the transaction needs a check of its own.
+        if watched is not None or (writes and self.slot is not None and not self._all_have_keys):
             self._watch = front.watching.propose(self, watched)
         elif writes:
             front.proposer.write_together(self, self.commands)
@@ -163,7 +169,7 @@ class Transaction(Origin):
                 self.commands[at] = front.permissions.signed(self.connection, row, words)
         if front.gate.router is not None:
             try:
-                self.slot = front.rows.router.common_slot(self.commands)
+                self.slot, self._all_have_keys = front.rows.router.common_slot(self.commands)
             except CrossSlot as error:
                 return error
         return front.gate.unavailable()
@@ -174,6 +180,8 @@ class Transaction(Origin):
         if self._watch is not None:
             if not isinstance(value, list):  # else the answers are in `out`
                 self._instead = value
+        elif self.slot is not None and isinstance(value, REDIRECTIONS):
+            self._instead = value  # the slot has moved, so none of the commands runs
         elif not self._is_read:
             self.encode(value)
         elif isinstance(value, list):
