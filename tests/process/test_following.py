@@ -61,7 +61,7 @@ def three(tmp_path: Path) -> Iterator[Cluster]:
 
 
 def feed(node: Node) -> list[list[Any]]:
-    """The feed that a node's program has written. kill -9 may truncate a line."""
+    """The feed that a node's program has written."""
     path = node.folder.with_name(node.folder.name + ".feed")
     return [json.loads(line) for line in path.read_text().splitlines()]
 

@@ -68,7 +68,8 @@ def fill(client: Any, dice: random.Random) -> None:
     words = [raw(word) for word in words_of(dice, count)]
     client.rpush("list", *words, *words[:2])
     client.sadd("set", *words)
-    client.sadd("numbers", *range(-count, count * 2 ** dice.choice([0, 10, 20, 40]), 2**44))
+    scale = 2 ** dice.choice([0, 10, 20, 40])  # an intset has 16, 32 or 64 bits per member
+    client.sadd("numbers", *(number * scale for number in range(-1, count)))
     client.sadd("numbers", *(dice.randint(-(2**15), 2**15) for _ in range(count)))
     client.hset("hash", mapping={word: dice.choice(words) for word in words})
     scores = [0, -1.5, 1e300, 3, float("inf"), float("-inf"), 0.1, 2**53, 127, 17]
