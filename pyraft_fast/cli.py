@@ -79,7 +79,7 @@ def dump_files(argv: Sequence[str]) -> int:
 def _put_out(text: str) -> None:
     """Write to standard output. An empty text flushes it."""
     if sys.stdout is None:
-        raise StorageError("cannot write what is read: standard output is closed")
+        raise StorageError("cannot write the dump: standard output is closed")
     try:
         sys.stdout.write(text)
         if not text:
@@ -88,7 +88,7 @@ def _put_out(text: str) -> None:
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # Python flushes again at exit
         raise
     except OSError as error:
-        raise StorageError(f"cannot write what is read: {error.strerror}", error.errno) from None
+        raise StorageError(f"cannot write the dump: {error.strerror}", error.errno) from None
 
 
 def recover_node(argv: Sequence[str]) -> int:
@@ -163,8 +163,8 @@ def main(argv: Sequence[str] | None = None) -> int:
             return COMMANDS[words[0]](words[1:])
         if words and not words[0].startswith("-"):
             raise ConfigError(
-                f"{words[0]!r} is no command; there are {', '.join(COMMANDS)}, and a node is "
-                "started with flags alone, such as -a 127.0.0.1:5010 (see pyraft-fast --help)"
+                f"{words[0]!r} is not a command; the commands are {', '.join(COMMANDS)}. To start "
+                "a node, give only flags, such as -a 127.0.0.1:5010 (see pyraft-fast --help)"
             )
         return run_node(words)
     except RaftException as error:

@@ -146,8 +146,8 @@ class Life(DataView):
         self._web = Web(self.engine, listener)
         forks.watch(self._web)
         self._web.start()
-        to_whom = ", to everybody who may call INFO" if self._web.is_public else ""
-        self.log_info(f"shows its state at http://{self.settings.http}/{to_whom}")
+        to_whom = ", for everyone who may call INFO" if self._web.is_public else ""
+        self.log_info(f"status page at http://{self.settings.http}/{to_whom}")
 
     def _stop_web(self) -> None:
         if self._web is not None:
@@ -177,7 +177,7 @@ class Life(DataView):
             self.shutdown_event.wait(READY_AGAIN_SECONDS)
         self._exit.see()
         why = self.exit_reason or "it was told to stop"
-        raise StartError(f"node {self.nid} has stopped before it was ready: {why}")
+        raise StartError(f"node {self.nid} stopped before it was ready: {why}")
 
     def shutdown(self) -> None:
         """Begin to stop: hand over leadership and disconnect clients. Use `join()` to wait."""

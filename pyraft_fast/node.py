@@ -297,8 +297,9 @@ class RaftNode(Embedded):
         self.settings.load = import_snapshot(filename, self.settings)
         if not self.settings.load:
             self.log_warn(
-                f"this node has files in {self.settings.folder} and goes on with them; {filename} "
-                "is not loaded. To start over from it, stop all nodes and empty their folders"
+                f"this node has files in {self.settings.folder} and continues with them; "
+                f"{filename} is not loaded. To start over from it, stop all nodes and empty their "
+                "folders"
             )
         return bool(self.settings.load)
 

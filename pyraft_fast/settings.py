@@ -712,13 +712,13 @@ class Settings:
             raise ConfigError(f"a cluster has at most {MEMBERS_MAX} members; list fewer")
         if self.election_ms[0] <= 2 * self.heartbeat_ms:
             raise ConfigError(
-                f"an election timeout from {self.election_ms[0]} ms on is too short for heartbeats "
-                f"every {self.heartbeat_ms} ms: it must begin above two heartbeats"
+                f"an election timeout of {self.election_ms[0]} ms is too short for heartbeats "
+                f"every {self.heartbeat_ms} ms: it must be longer than two heartbeat intervals"
             )
         if (self.expect or 0) > 1 and not self.ensemble:
             raise ConfigError(
                 f"{self.expect} nodes are expected, and no other one is listed: list them with -e, "
-                "or give a name that stands for all"
+                "or give a name that resolves to all of them"
             )
         self.check_security()
         if self.group_count > 1 or self.group_number is not None or self.group_seeds:

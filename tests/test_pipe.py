@@ -144,7 +144,7 @@ def test_the_head_of_a_proposal_stands_for_the_whole() -> None:
 
 def test_what_would_pass_the_bound_is_not_sent() -> None:
     propose_head(1, 1, 1, PIPE_FRAME_BYTES_MAX - 20)
-    with pytest.raises(ProtocolError, match="bound"):
+    with pytest.raises(ProtocolError, match="limit"):
         propose_head(1, 1, 1, PIPE_FRAME_BYTES_MAX)
 
 

@@ -157,7 +157,7 @@ def test_a_bad_value_is_refused_in_the_same_words_everywhere(
 @pytest.mark.parametrize(
     ("given", "reason"),
     [
-        ({"heartbeat_ms": 150}, "must begin above two heartbeats"),
+        ({"heartbeat_ms": 150}, "must be longer than two heartbeat"),
         ({"expect": 2}, "no other one is listed"),
         ({"peer": True}, "get_peers"),
         ({"ensemble": ["2"]}, "must be a dict"),

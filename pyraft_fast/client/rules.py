@@ -249,8 +249,8 @@ class Cluster:
         kind = self.kinds.get(name)
         if kind is None and name.lower() in REFUSED:
             raise CommandError(
-                f"{name} is about one connection or node, and this client has several: for "
-                "transactions use a script or a machine, otherwise a Redis client"
+                f"{name} concerns one connection or node, and this client uses several; use a "
+                "Redis client, or a script or a machine for transactions"
             )
         return kind
 
@@ -437,7 +437,7 @@ class Errand:
         what, seconds = str(self._words[0])[:100], f"{self._seconds:g} s"
         last = f"{member}: {self._last or type(self._last).__name__}"
         if self._has_doubts and not self.kind.is_read:
-            never = "" if self._session is None else ", and will not any more"
+            never = "" if self._session is None else ", but it will not happen later"
             return Uncertain(
                 f"{what} was not answered within {seconds}: it may have happened{never} ({last})"
             )

@@ -84,7 +84,7 @@ async def announce(driver: Driver, control: Control, node: Announcer) -> None:
         except (Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
             failures += 1
             level = logging.WARNING if failures == FAILURES_SAID else logging.DEBUG
-            node.log(level, f"the cluster does not know yet where this node is: {error}")
+            node.log(level, f"the cluster does not know this node's address yet: {error}")
         except RunsTwice as error:
             node.crash(error)
             return

@@ -91,8 +91,8 @@ class Control:
         fields = Fields({"agrees": False, **args}, f"a {op} request")
         if fields.number("cluster") != self._member.cluster:
             raise MembershipError(
-                f"node {self._member.nid} belongs to another cluster "
-                f"({self._member.cluster:016x}) than the one asked"
+                f"node {self._member.nid} belongs to a different cluster "
+                f"({self._member.cluster:016x})"
             )
         if not self._member.is_leader:
             return {"redirect": self._member.leader_addr}
@@ -166,7 +166,7 @@ class Control:
         elif known.addr == addr or fields.flag("overwrite"):
             self._member.log(
                 logging.WARNING,
-                f"node {nid} comes back from {addr} without its files; it starts over as a learner",
+                f"node {nid} at {addr} has returned without its files; it starts over as a learner",
             )
             op = "observe" if observes else "rejoin"
             await self._commit_change(op, nid, addr, incarnation)
@@ -262,7 +262,7 @@ class Control:
         try:
             await asyncio.wait_for(moved(), seconds)
         except asyncio.TimeoutError as error:
-            raise TryAgain("the leadership was not taken over in time") from error
+            raise TryAgain("no node took over leadership in time") from error
 
     async def hand_over(self, seconds: float) -> None:
         """Transfer leadership to the best successor, if there is another voter.

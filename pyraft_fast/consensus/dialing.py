@@ -84,7 +84,7 @@ async def connect(
         if not isinstance(proven, Unproven):
             return proven, protocol
         trouble = trouble or str(proven)
-    raise Unreachable(f"{client_address.peer} cannot be spoken to: {trouble}")
+    raise Unreachable(f"{client_address.peer} cannot be contacted: {trouble}")
 
 
 async def _prove(opening: Opening, client_address: Address) -> asyncio.Transport | Unproven:
@@ -96,7 +96,7 @@ async def _prove(opening: Opening, client_address: Address) -> asyncio.Transport
         is_through = not isinstance(proven, Unproven)
         return proven
     except asyncio.TimeoutError as error:
-        raise Unreachable(f"{client_address.peer} does not prove itself") from error
+        raise Unreachable(f"{client_address.peer} did not authenticate") from error
     finally:
         if not is_through:
             transport.abort()
@@ -134,7 +134,7 @@ class _Question(Answers):
 
     def on_frame(self, frame: Frame) -> None:
         if frame.type != FrameType.RESPONSE:
-            raise ProtocolError("a request was answered by something else")
+            raise ProtocolError("the reply to a request has the wrong type")
         if not self.response.done():
             self.response.set_result(frame.header)
 
@@ -195,7 +195,7 @@ async def ask_any(
     text: str, op: str, args: dict[str, object], seconds: float, door: Door | None = None
 ) -> dict[str, object]:
     """`ask` each address that `text` resolves to, until one is reachable."""
-    last: RaftException = Unreachable(f"{text} stands for no address")
+    last: RaftException = Unreachable(f"{text} does not resolve to any address")
     for address in await look_up(text):
         try:
             return await ask(address, op, args, seconds, door)

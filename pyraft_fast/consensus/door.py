@@ -204,12 +204,12 @@ class Entry:
             return self._challenge(Fields(frame.header, "a proof"))
         if frame.type == FrameType.PROOF and len(self._nonces) == 2 and not self.is_proven:
             return self._prove(Fields(frame.header, "a proof"))
-        raise ProtocolError("a proof out of turn")
+        raise ProtocolError("unexpected authentication message")
 
     def _challenge(self, fields: Fields) -> bytes:
         theirs = fields.blob("nonce", NONCE_BYTES)
         if fields.number("version") != PROVING_VERSION or len(theirs) != NONCE_BYTES:
-            raise ProtocolError("a proof of another version")
+            raise ProtocolError("unsupported version of the authentication protocol")
         is_asked = self._door is not None and bool(self._door.keys)
         own = os.urandom(NONCE_BYTES) if is_asked else b""
         self._nonces = [theirs, own] if own else [theirs]
@@ -221,7 +221,7 @@ class Entry:
         keys = [] if door is None else door.keys
         key = key_of(keys, code, CALLING, self._nonces, *who, to)
         if key is None or door is None:
-            raise Unproven("it has another cluster secret")
+            raise Unproven("it has a different cluster secret")
         me = door.who()
         if to not in ("", me.nid):
             raise Unproven(f"there is node {me.nid}")
@@ -231,7 +231,9 @@ class Entry:
     def check(self, caller: str, wanted: str) -> None:
         """Raise ProtocolError if a greeting names other nodes than the proof did."""
         if self.is_proven and (caller, wanted) != (self._caller, self._wanted):
-            raise ProtocolError("a greeting of another node than the one that proved itself")
+            raise ProtocolError(
+                "the greeting names a different node than the one that authenticated"
+            )
 
 
 def _proof(key: bytes, side: str, nonces: list[bytes], who: Who, to: str) -> bytes:
@@ -290,7 +292,7 @@ class Opening(Answers):
                 raise Unproven("it does not know the cluster secret")
             self._hand_over()
         else:
-            raise ProtocolError("the called node answered a proof with something else")
+            raise ProtocolError("the called node sent an unexpected reply during authentication")
 
     def _prove(self, theirs: bytes) -> None:
         if theirs and not self._key:

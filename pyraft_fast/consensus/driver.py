@@ -319,7 +319,7 @@ class Driver:
         elif frame.type == FrameType.SNAPSHOT_WANTED:
             self.fetching.asked(caller.nid, frame.header)
         else:
-            raise ProtocolError(f"a link carries no frames of type {frame.type}")
+            raise ProtocolError(f"unexpected frame of type {frame.type}")
 
     def _forwarded(self, nid: str, proposal: Proposal) -> None:
         if self.raft.leader != self._me.nid or not self._propose(proposal):
@@ -579,7 +579,7 @@ class Driver:
 
     def _snapshot_damaged(self, path: str, error: BaseException) -> None:
         if self.snapshot is not None and self.snapshot.path == path:  # older ones do not matter
-            self._host.log(logging.ERROR, f"{error}; another one is to be written")
+            self._host.log(logging.ERROR, f"{error}; a new one will be written")
             self._damaged = path
 
     def _snapshot_over(self, nid: str, ok: bool) -> None:

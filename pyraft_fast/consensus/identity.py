@@ -110,13 +110,13 @@ def judge_hello(me: Identity, hello: Hello, removed: tuple[int, ...]) -> Refusal
     """
     caller = hello.caller
     if me.cluster == 0:
-        return Refusal(REFUSED_JOINING, f"node {me.nid} starts, or looks for its cluster")
+        return Refusal(REFUSED_JOINING, f"node {me.nid} is starting, or looking for its cluster")
     if caller.cluster != me.cluster:
         return Refusal(
             REFUSED_CLUSTER,
-            f"node {me.nid} at {me.addr} belongs to another cluster ({me.cluster:016x}) "
-            f"than node {caller.nid} ({caller.cluster:016x}); node {caller.nid} can join it after "
-            "its folder is emptied",
+            f"node {me.nid} at {me.addr} belongs to a different cluster ({me.cluster:016x}) than "
+            f"node {caller.nid} ({caller.cluster:016x}); node {caller.nid} can join it after its "
+            "folder is emptied",
         )
     if hello.to_nid != me.nid:
         return Refusal(REFUSED_NODE, f"at {me.addr} there is node {me.nid}")
@@ -127,7 +127,8 @@ def judge_hello(me: Identity, hello: Hello, removed: tuple[int, ...]) -> Refusal
         )
     if hello.to_incarnation not in (0, me.incarnation):
         return Refusal(
-            REFUSED_NODE, f"node {me.nid} was set up anew since node {caller.nid} heard of it"
+            REFUSED_NODE,
+            f"node {me.nid} has been set up again since node {caller.nid} last heard from it",
         )
     if caller.nid == me.nid:
         return Refusal(REFUSED_NODE, f"node {me.nid} does not talk to itself")

@@ -218,7 +218,8 @@ class _Caller(asyncio.BufferedProtocol):
     def _refuse_unproven(self, kind: int, lack: str) -> None:
         """Tell an unauthenticated caller what it lacks, revealing nothing about this node."""
         self._server.turned_away(
-            f"connection from {self.address} closed: it has not proven that it is a node of ours"
+            f"connection from {self.address} closed: it did not authenticate as a node of this "
+            "cluster"
         )
         if kind == FrameType.REQUEST:
             self._send(FrameType.RESPONSE, {"ok": False, "code": TryAgain.code, "text": lack})

@@ -158,8 +158,8 @@ def decide(
     others = [a for a in others if not a.observes]
     if groups and not expect:
         return Wait(
-            f"{groups[0]} may stand for more nodes than those that are there; say how many are to "
-            "found the cluster, on each of them, with --expect, for example --expect 3",
+            f"{groups[0]} may resolve to more nodes than have started; give each node the number "
+            "of founding nodes, as in --expect 3",
             True,
         )
     return _may_found(me, others, answers, expect)
@@ -175,7 +175,7 @@ def _may_found(
     if not mine:
         return Wait("the member list does not resolve to any address yet")
     if len(mine) < expect:
-        return Wait(f"{len(mine)} of {expect} nodes are there: {', '.join(mine)}")
+        return Wait(f"{len(mine)} of {expect} nodes are up: {', '.join(mine)}")
     for other in others:
         if other.listing != mine:
             theirs = ", ".join(other.listing) or "not complete yet"
@@ -189,7 +189,7 @@ def _may_found(
         return Wait(reason, True)
     founder = min(loading or [me, *others], key=lambda a: a.nid)
     if founder.nid != me.nid:
-        return Wait(f"node {founder.nid} is to found the cluster")
+        return Wait(f"node {founder.nid} will found the cluster")
     return Found(len(mine))
 
 
@@ -354,7 +354,7 @@ class Joiner:
             except Unanswered as error:
                 reason = f"not joined yet: {error}"
                 if self._me.observes:
-                    reason += "; a leader of an older release knows no members without a vote"
+                    reason += "; a leader of an older release does not support observers"
             except (Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
                 reason = f"not joined yet: {error}"
             except RaftException as error:

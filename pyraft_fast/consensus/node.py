@@ -178,7 +178,7 @@ class Node:
                 None, recovery.found_cluster, settings, found, cluster, incarnation, verdict.voters
             )
             return
-        self.log(logging.INFO, f"taken in by cluster {verdict.cluster:016x}")
+        self.log(logging.INFO, f"joined cluster {verdict.cluster:016x}")
         if settings.load and not joiner.is_backup_shared:
             self.log(
                 logging.WARNING,

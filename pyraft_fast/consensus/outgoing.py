@@ -39,7 +39,7 @@ class _Channel(Answers):
 
     def on_frame(self, frame: Frame) -> None:
         if self.welcome.done():
-            raise ProtocolError("the called node spoke out of turn")
+            raise ProtocolError("the called node sent an unexpected message")
         self.welcome.set_result(_read_welcome(frame.type, frame.header))
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -56,7 +56,7 @@ def _read_welcome(kind: int, header: object) -> Refusal | None:
     if kind == FrameType.WELCOME:
         return None
     if kind != FrameType.REFUSE:
-        raise ProtocolError("the called node answered a greeting with something else")
+        raise ProtocolError("the called node sent an unexpected reply to the greeting")
     fields = Fields(header, "a refusal")
     return Refusal(fields.text("code", 32), fields.text("reason", 2048))
 
@@ -180,7 +180,7 @@ class PeerLink:
     def _cut(self) -> None:
         """Drop the link because its queue is full and not draining."""
         self._host.log(
-            logging.WARNING, f"link to {self.target.nid} cut: it does not read what it is sent"
+            logging.WARNING, f"link to {self.target.nid} closed: the peer is not reading"
         )
         transport = self.outlet.shut()
         self._host.link_down(self.target.nid)

@@ -174,9 +174,9 @@ def check_joins(
     base = 0 if snapshot is None else snapshot.index
     if first > base + 1:
         raise DamagedFile(
-            f"the log in {folder} begins at index {first}, but the newest "
-            f"valid snapshot ends at {base}: what lies between is gone. Restore the snapshot, "
-            "or clear the folder to have this node start over from the others"
+            f"the log in {folder} begins at index {first}, but the newest valid snapshot ends at "
+            f"{base}: the entries in between are gone. Restore the snapshot, or clear the folder "
+            "to have this node start over from the others"
         )
 
 

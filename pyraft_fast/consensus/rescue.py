@@ -149,7 +149,7 @@ def examine(folder: str, nid: str, disk: Disk = OS_DISK) -> Survivor:
         notes.append(str(log.torn))
     if names.diverged_name(nid) in _listed(disk, folder):
         notes.append(
-            "this node was stopped since its data were wrong; recover another one if you can "
+            "this node was stopped because its data were wrong; recover another one if you can "
             f"({names.diverged_name(nid)} has details; it is kept and blocks every start)"
         )
     identity = log.segments[0].head.identity

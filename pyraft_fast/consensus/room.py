@@ -140,7 +140,7 @@ class Room:
         return StorageError(
             f"{error}. The disk is full: {_shown(self._found.free)} are free in {self._folder}, "
             f"where this node has a log of {_shown(self._wal.size_bytes)}, and there was no room "
-            "for the snapshot that would let it go. Nothing that was acknowledged is lost. Make "
+            "for the snapshot that would replace it. Nothing that was acknowledged is lost. Make "
             "room, or give the folder a larger disk, and start the node again",
             error.errno,
         )

@@ -55,7 +55,7 @@ def twice(nid: str, first: str, second: str) -> str:
     """The error message for a node that runs at two addresses."""
     return (
         f"node {nid} runs twice, on copies of the same files: at {first} and at {second}. Stop the "
-        "latter; to make another node, give it an empty folder and an id of its own (-i)"
+        "second one; to add a node, give it an empty folder and an id of its own (-i)"
     )
 
 
@@ -110,8 +110,8 @@ class Witness:
         if refusal is None and life.last < seen.held:
             refusal = Refusal(
                 REFUSED_OLD,
-                f"the files of node {caller.nid} are older than what others count on: it has "
-                f"acknowledged entries up to {seen.held}, and has those up to {life.last}. "
+                f"the files of node {caller.nid} are older than the other nodes expect: it has "
+                f"acknowledged entries up to {seen.held}, but its log ends at {life.last}. "
                 f"{WAY_OUT}",
             )
         if refusal is None:

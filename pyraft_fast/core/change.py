@@ -24,7 +24,7 @@ from pyraft_fast.errors import MembershipError, TryAgain
 def propose(raft: State, op: str, nid: str, addr: str, incarnation: int) -> int:
     """Implement `Raft.propose_change`."""
     if raft.role is not Role.LEADER:
-        raise TryAgain("this node does not lead; nothing was changed")
+        raise TryAgain("this node is not the leader; nothing was changed")
     if raft.transferee:
         raise TryAgain("the leadership is being transferred; nothing was changed")
     old = raft.log.membership
@@ -51,7 +51,7 @@ def _changed(old: Membership, op: str, nid: str, addr: str, incarnation: int) ->
     if member is None:
         raise MembershipError(f"no member is called {nid}")
     if incarnation not in (0, member.incarnation):
-        raise MembershipError(f"member {nid} is another node than the one named")
+        raise MembershipError(f"member {nid} is not the node that the request names")
     if op == "remove":
         return old.with_removed(nid)
     if op == "promote":

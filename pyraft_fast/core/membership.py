@@ -90,10 +90,10 @@ class Membership(NamedTuple):
         Raises MembershipError if its name or incarnation is not available.
         """
         if self.get(nid) is not None:
-            raise MembershipError(f"a node {nid} is a member already; ids must differ")
+            raise MembershipError(f"a node called {nid} is a member already; ids must differ")
         self._check_incarnation(nid, incarnation)
         if len(self.members) >= MEMBERS_MAX:
-            raise MembershipError(f"the cluster has {MEMBERS_MAX} members, which is the most")
+            raise MembershipError(f"the cluster already has the maximum of {MEMBERS_MAX} members")
         return self._with(Member(nid, addr, incarnation, role))
 
     def with_rejoined(

@@ -18,7 +18,7 @@ from pyraft_fast.errors import MembershipError, TryAgain
 def start(raft: State, nid: str) -> None:
     """Implement `Raft.transfer`."""
     if raft.role is not Role.LEADER:
-        raise TryAgain("this node does not lead, so it has nothing to transfer")
+        raise TryAgain("this node is not the leader, so it cannot transfer leadership")
     if raft.transferee:
         if raft.transferee == nid:
             return

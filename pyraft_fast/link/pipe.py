@@ -295,7 +295,7 @@ def propose_head(start: int, batch: int, count: int, payload_bytes: int) -> byte
 
 def _prefix(number: int, length: int) -> bytes:
     if length > PIPE_FRAME_BYTES_MAX:
-        raise ProtocolError(f"a message of {length} bytes passes the bound of the pipe")
+        raise ProtocolError(f"a message of {length} bytes exceeds the pipe's limit")
     return PREFIX.pack(length, number)
 
 

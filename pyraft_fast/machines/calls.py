@@ -35,7 +35,7 @@ class Calls:
         method = shape_of(self._kind).methods.get(name)
         if method is None:
             raise AttributeError(
-                f"{self._kind.__name__} has no command {name!r}: only what is marked @write or "
+                f"{self._kind.__name__} has no command {name!r}: only methods marked @write or "
                 "@read can be called from outside"
             )
         call = _call(method, self._ask)

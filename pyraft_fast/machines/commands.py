@@ -75,14 +75,14 @@ class Machines:
         """Add machines to the node. Raises ConfigError for an invalid class."""
         for kind in kinds:
             if not (isinstance(kind, type) and issubclass(kind, Machine)) or kind is Machine:
-                raise ConfigError(f"{kind!r} is no class that extends Machine")
+                raise ConfigError(f"{kind!r} is not a subclass of Machine")
             if kind in self._known:
                 continue
             for other in self._known:
                 if other.machine_name == kind.machine_name:
                     raise ConfigError(
                         f"{other.__qualname__} and {kind.__qualname__} are both called "
-                        f"{kind.machine_name!r}: name one of them otherwise, as in class "
+                        f"{kind.machine_name!r}: rename one of them, as in class "
                         f"{kind.__name__}(Machine, name='other')"
                     )
             self._add(kind)
@@ -128,8 +128,8 @@ class Machines:
         machine = self._known.get(kind)
         if machine is None:
             raise ConfigError(
-                f"this node has no machine {kind.__name__}: name it where the node is made, as in "
-                f"Node(..., machines=[{kind.__name__}])"
+                f"this node has no machine {kind.__name__}: list it when you create the node, as "
+                f"in Node(..., machines=[{kind.__name__}])"
             )
         return machine  # type: ignore[return-value]
 

@@ -189,8 +189,8 @@ class Machine:
         cls.machine_drops = (drops,) if isinstance(drops, str) else tuple(drops)
         if not _NAME.fullmatch(cls.machine_name) or len(cls.machine_name) > NAME_LENGTH_MAX // 2:
             raise ConfigError(
-                f"{cls.__name__}: {cls.machine_name!r} cannot be a machine's name: give it one of "
-                "small letters, digits, - and _, as in class Orders(Machine, name='orders')"
+                f"{cls.__name__}: {cls.machine_name!r} cannot be a machine's name: use lowercase "
+                "letters, digits, - and _, as in class Orders(Machine, name='orders')"
             )
 
     def __setattr__(self, name: str, value: Any) -> None:
@@ -246,6 +246,5 @@ def check_names(kind: type[Machine], names: Iterable[str]) -> None:
     for name in names:
         if name in _RESERVED and name != "migrate" and not name.startswith("__"):
             raise ConfigError(
-                f"{kind.__name__}.{name}: every machine has something of that name already; "
-                "choose another"
+                f"{kind.__name__}.{name}: Machine already uses that name; choose another"
             )

@@ -242,7 +242,7 @@ def _hints(source: Any, where: str) -> dict[str, Any]:
         return get_type_hints(source)
     except NameError as error:
         raise ConfigError(
-            f"{where}: {error}: types of a machine are names of its module, imported at run time"
+            f"{where}: {error}: a machine's types must be available in its module at run time"
         ) from None
 
 
@@ -252,22 +252,22 @@ def _check_rest(kind: type[Machine], known: set[str]) -> None:
         is_ours = name in known or name.startswith("__")
         if not is_ours and isinstance(value, list | dict | set | bytearray):
             raise ConfigError(
-                f"{kind.__name__}.{name} would be a variable of each process: annotate it, as in "
-                f"{name}: {type(value).__name__}[...], and it is part of the state"
+                f"{kind.__name__}.{name} would not be replicated; to make it part of the state, "
+                f"annotate it, as in {name}: {type(value).__name__}[...]"
             )
 
 
 def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> Method:
     called = f"{kind.machine_name}.{name.lower()}"
     if inspect.iscoroutinefunction(command.method) or inspect.isgeneratorfunction(command.method):
-        raise ConfigError(f"{called} must be done when it returns: make it a plain method")
+        raise ConfigError(f"{called} must finish before it returns: make it a plain method")
     signature = inspect.signature(command.method)
     hints = _hints(command.method, called)
     parameters: list[Parameter] = []
     more = None
     for one in [*signature.parameters.values()][1:]:
         if one.name not in hints:
-            raise ConfigError(f"{called}: say of which type {one.name!r} is, as in {one.name}: str")
+            raise ConfigError(f"{called}: annotate the type of {one.name!r}, as in {one.name}: str")
         what = f"{called}: {one.name}"
         form = Form(bind(hints[one.name], kind, name), what, hints[one.name])
         parameter = Parameter(one.name, form, reading(form, what), one.default is one.empty)
@@ -276,7 +276,7 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
         elif one.kind is one.VAR_POSITIONAL:
             more = parameter
         else:
-            raise ConfigError(f"{what} has a name alone, but the words of a command have places")
+            raise ConfigError(f"{what} is keyword-only, but a command's arguments are positional")
     given = [
         one.replace(annotation=hints[one.name]) for one in [*signature.parameters.values()][1:]
     ]

@@ -170,4 +170,4 @@ def shown(path: str, meta: Meta) -> str:
     shift_ms = read_agreement(meta.agreement).shift_ms if meta.agreement else 0
     stamp = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime((meta.time_ms + shift_ms) / 1000))
     size = size_of(os.path.getsize(path))
-    return f"{meta.keys:,} keys as of {stamp} UTC, {size}; every checksum is right"
+    return f"{meta.keys:,} keys as of {stamp} UTC, {size}; all checksums match"

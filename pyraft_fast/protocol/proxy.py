@@ -97,7 +97,7 @@ async def do_proxy(server: str, listen: str) -> None:
 def main(argv: Sequence[str] | None = None) -> int:
     """The command line; returns the exit status."""
     parser = argparse.ArgumentParser(
-        prog="python -m pyraft_fast.protocol.proxy", description="Show what a connection carries."
+        prog="python -m pyraft_fast.protocol.proxy", description="Show the traffic on a connection."
     )
     parser.add_argument("-s", dest="server", help="address of the server", required=True)
     parser.add_argument("-a", dest="addr", help="address to listen on", required=True)

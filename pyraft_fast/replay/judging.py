@@ -122,7 +122,7 @@ def _stretch(past: Past) -> tuple[Place, Place]:
         if place.index < target.index:
             return target, place
     raise ConfigError(
-        f"no log leads from an older state to the snapshot of entry {target.index} any more, so "
+        f"the log no longer leads from an older state to the snapshot of entry {target.index}, so "
         f"there is nothing to compare with: {advice}"
     )
 

@@ -129,8 +129,8 @@ class Past:
             while (group := parse_group(data, segment.head, offset)) is not None:
                 if isinstance(group, Broken):
                     self.ended = (
-                        f"{segment.path} is not whole from offset {offset} on, as a crash leaves "
-                        f"it, or a copy of a running node: {group.reason}"
+                        f"{segment.path} is incomplete from offset {offset} on, which is normal "
+                        f"after a crash or in a copy of a running node: {group.reason}"
                     )
                     return
                 for at, found in group.records:
@@ -146,7 +146,7 @@ def _listed(files: Sequence[str]) -> tuple[str, list[str]]:
     for path in files:
         if not os.path.isfile(path):
             what = "a folder beside other files" if os.path.isdir(path) else "no file"
-            raise ConfigError(f"{path} is {what}: give the folder of a node, or files of it")
+            raise ConfigError(f"{path} is {what}: give a node's folder, or files from it")
     folders = {os.path.dirname(path) or "." for path in files}
     if len(folders) > 1:
         raise ConfigError(f"the files of a node must be in one folder, not in {', '.join(folders)}")

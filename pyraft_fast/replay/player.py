@@ -155,7 +155,7 @@ class Player(Engine):
             for _ in applier.load(path):
                 continue
         if applier.index != index:
-            raise DamagedFile(f"{path} is of entry {applier.index}, not {index}")
+            raise DamagedFile(f"{path} belongs to entry {applier.index}, not {index}")
         gap, goes_on = "", False
         for record in self.past.entries(index):
             at = header(record).index
@@ -163,7 +163,7 @@ class Player(Engine):
                 goes_on = True
                 break
             if at != applier.index + 1:
-                gap = f"entries {applier.index + 1} to {at - 1} are in no file"
+                gap = f"entries {applier.index + 1} to {at - 1} are not in any file"
                 break
             applier.record(record)
         return {

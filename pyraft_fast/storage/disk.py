@@ -166,7 +166,7 @@ def write_all(disk: Disk, fd: int, data: bytes | bytearray | memoryview, offset:
     while done < len(rest):
         taken = disk.pwrite(fd, rest[done:], offset + done)
         if taken <= 0:
-            raise OSError(f"the file takes no more bytes at {offset + done}")
+            raise OSError(f"cannot write more bytes at offset {offset + done}")
         done += taken
 
 

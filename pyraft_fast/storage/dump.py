@@ -133,7 +133,7 @@ def _snapshot_lines(path: str, disk: Disk) -> Iterator[str]:
             deadline = "" if item.deadline_ms is None else f" until {abs(item.deadline_ms)}"
             yield one_line(f"{shown_word(item.key)} [{item.code}]{deadline} {item.value!r}")
             count += 1
-        yield f"end, {count} keys, every checksum is right"
+        yield f"end, {count} keys, all checksums match"
     except DamagedFile as error:
         yield f"DAMAGED: {error}"
 

@@ -235,7 +235,7 @@ class Keeper:
                 for run in left:
                     run.cancel()  # again: a coroutine may have swallowed the first one
                 logger.error(
-                    "%s should have ended, and still runs: another node may run it, too",
+                    "%s should have ended but is still running: another node may be running it too",
                     ", ".join(run.title for run in left),
                 )
             self._news.wait(None if is_late else until - now)

@@ -142,7 +142,7 @@ MEASURES: Final = (
         _fact("replay_remaining"),
     ),
     Measure(
-        "pyraft_leader", GAUGE, "1 if this node leads.",
+        "pyraft_leader", GAUGE, "1 if this node is the leader.",
         lambda facts: [((), int(facts["role"] == "leader"))],
     ),
     Measure(

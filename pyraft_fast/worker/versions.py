@@ -32,7 +32,7 @@ def version(
     """
     functions = dict(earlier or {})
     if type(number) is not int or number < 1:
-        raise TypeError(f"a version is a whole number from 1 on, not {number!r}")
+        raise TypeError(f"a version is a positive integer, not {number!r}")
     for old, function in functions.items():
         if type(old) is not int or not 0 < old < number or not callable(function):
             raise TypeError(

@@ -229,7 +229,7 @@ def test_a_forked_process_has_sessions_of_its_own(
     scene: Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if scene.way != "threads":
-        return  # an event loop does not survive a fork
+        pytest.skip("an event loop does not survive a fork")
     client = scene.client()
     assert client.command("INCR", "n") == 1
     before = scene.sessions()
@@ -246,7 +246,7 @@ def test_commands_about_connections_are_refused(scene: Scene) -> None:
     harmless = {"acl", "ping", "echo", "latency", "readonly", "readwrite", "slowlog"}
     assert set(connection_commands.COMMANDS) - harmless == rules.REFUSED - own
     for name in ("MULTI", "subscribe", "SHUTDOWN"):
-        with pytest.raises(CommandError, match="is about one connection or node"):
+        with pytest.raises(CommandError, match="concerns one connection or node"):
             client.command(name)
 
 

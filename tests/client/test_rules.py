@@ -106,7 +106,7 @@ def test_pauses_grow_when_all_members_have_failed() -> None:
         (WRITE, ["TRYAGAIN full"], TryAgain, r"^INCR did not happen: no member .*:5010: full\)$"),
         (WRITE, ["CLUSTERDOWN x"], ClusterDown, "did not happen"),
         (WRITE, [ConnectionRefusedError("refused")], ClusterDown, "did not happen.*refused"),
-        (WRITE, ["UNCERTAIN x", "TRYAGAIN full"], Uncertain, "may have happened, and will not any"),
+        (WRITE, ["UNCERTAIN x", "TRYAGAIN full"], Uncertain, "may have happened, but it will not"),
         (READ, ["UNCERTAIN x"], ClusterDown, "no member"),
         (Kind(), ["UNCERTAIN x"], Uncertain, r"may have happened \("),
     ],

@@ -27,7 +27,7 @@ def test_a_leadership_that_nobody_takes_over_is_said() -> None:
     async def hand_over() -> None:
         member = leader(2)
         member.begin_transfer = member.transfers.append
-        with pytest.raises(TryAgain, match="not taken over in time"):
+        with pytest.raises(TryAgain, match="took over leadership in time"):
             await Control(member).hand_over(0.01)
         assert member.transfers == [""]
 

@@ -78,7 +78,7 @@ def test_who_knows_the_secret_gets_a_link_and_answers() -> None:
     [
         ({}, {"cluster_secret": SECRET}, "asks for a cluster secret"),
         ({"cluster_secret": SECRET}, {}, "has no cluster secret"),
-        ({"cluster_secret": OTHER}, {"cluster_secret": SECRET}, "has another cluster secret"),
+        ({"cluster_secret": OTHER}, {"cluster_secret": SECRET}, "has a different cluster secret"),
     ],
 )
 def test_who_does_not_is_told_why_and_nothing_else(
@@ -205,7 +205,7 @@ def test_a_certificate_of_another_authority_is_refused(certificates: Any, tmp_pa
         plain.links.follow([two.target])
         await until(lambda: any("unknown ca" in line for line in one.lines))
         await until(lambda: any("asks for TLS between nodes" in line for line in plain.lines))
-        with pytest.raises(Unreachable, match="cannot be spoken to"):
+        with pytest.raises(Unreachable, match="cannot be contacted"):
             await ask(Address("127.0.0.1", plain.port), "PROBE", {}, 5.0, two.door)
         assert not two.server.callers()
 

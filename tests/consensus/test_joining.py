@@ -158,7 +158,7 @@ def test_who_may_open_a_link(me: Identity, hello: Hello, code: str | None) -> No
 def test_a_refusal_names_the_other_cluster() -> None:
     refusal = judge_hello(ME, Hello(CALLER._replace(cluster=6), "n1", 11), ())
     assert refusal is not None
-    assert "belongs to another cluster" in refusal.reason
+    assert "belongs to a different cluster" in refusal.reason
 
 
 def test_a_greeting_survives_the_wire() -> None:

@@ -123,7 +123,7 @@ def test_a_snapshot_that_rotted_is_sent_to_nobody_and_another_one_is_written(mak
     until(lambda: late.data == rest[0].data, *nodes)
     assert late.snapshots_loaded
     assert len(snapshots_sent(nodes)) == 2, "the first one once"
-    assert [line for node in rest for line in node.logs if "another one is to be" in line]
+    assert [line for node in rest for line in node.logs if "a new one will be" in line]
 
 
 def test_a_node_that_stands_still_is_kept_more_than_the_tail(make: Make) -> None:

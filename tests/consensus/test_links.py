@@ -70,10 +70,10 @@ def test_a_bad_frame_closes_only_its_own_link() -> None:
 @pytest.mark.parametrize(
     ("changes", "text"),
     [
-        ({"cluster": 6}, "another cluster"),
-        ({"cluster": 0}, "looks for its cluster"),
+        ({"cluster": 6}, "a different cluster"),
+        ({"cluster": 0}, "looking for its cluster"),
         ({"nid": "other"}, "there is node other"),
-        ({"incarnation": 77}, "set up anew"),
+        ({"incarnation": 77}, "set up again"),
     ],
 )
 def test_a_refused_greeting_says_why(changes: dict[str, object], text: str) -> None:

@@ -67,7 +67,7 @@ def test_replicas_that_appear_one_after_another_found_one_cluster() -> None:
         for count in (1, 2):
             for seeker in seekers:
                 seeker.seen = hosts[-count:]
-            text = f"{count} of 3 nodes are there"
+            text = f"{count} of 3 nodes are up"
             some = seekers[-count:]
             await until(lambda t=text, some=some: all(t in s.last_line for s in some))
         assert not any(seeker.task.done() for seeker in seekers)
@@ -114,7 +114,7 @@ def test_one_that_expects_more_is_waited_for() -> None:
     async def test() -> None:
         seekers = [Seeker(hosts[0], hosts, 2), Seeker(hosts[1], hosts, 3)]
         await until(lambda: "node n2's list (not complete yet)" in seekers[0].last_line)
-        await until(lambda: "2 of 3 nodes are there: n1, n2" in seekers[1].last_line)
+        await until(lambda: "2 of 3 nodes are up: n1, n2" in seekers[1].last_line)
         end(seekers)
 
     run_with(hosts, test)
@@ -130,7 +130,7 @@ def loader(nid: str, backup: str, loads: bool = True) -> Answer:
     [
         ({"n1": "a", "n2": "a", "n3": "a"}, Found(3)),
         ({"n1": "a"}, Found(3)),
-        ({"n2": "a", "n3": "a"}, "node n2 is to found"),
+        ({"n2": "a", "n3": "a"}, "node n2 will found"),
         ({"n1": "a", "n3": "b"}, "different files were given with -l (node n1: a; node n3: b)"),
         ({"n2": "a", "n3": "b"}, "different files"),
     ],

@@ -363,7 +363,7 @@ def test_a_node_that_was_stopped_for_wrong_data_is_no_choice_unseen(tmp_path: Pa
     write_log(str(tmp_path))
     (tmp_path / "raft_1.diverged").write_text("entry 7\n")
     _, said = call(tmp_path, "--dry-run")
-    assert "this node was stopped since its data were wrong" in said
+    assert "this node was stopped because its data were wrong" in said
     assert "raft_1.diverged" in said
 
 
@@ -463,7 +463,7 @@ def test_a_hole_between_snapshot_and_log_is_refused(tmp_path: Path) -> None:
     wal.reset(20, 2, HardState(2, "", 20))
     wal.close()
     write_snapshot(folder, 10)
-    with pytest.raises(DamagedFile, match="what lies between is gone"):
+    with pytest.raises(DamagedFile, match="the entries in between are gone"):
         call(tmp_path, "--yes")
 
 

@@ -99,7 +99,7 @@ def test_members_and_tombstones_are_bounded() -> None:
     value = members(1)
     for number in range(2, MEMBERS_MAX + 1):
         value = value.with_added(str(number), "h:1", number)
-    with pytest.raises(MembershipError, match="the most"):
+    with pytest.raises(MembershipError, match="the maximum"):
         value.with_added("new", "h:1", 1000)
     for number in range(1000, 1000 + TOMBSTONES_MAX + 5):
         value = value.with_rejoined("2", "h:1", number)
@@ -311,7 +311,7 @@ def test_changes_that_make_no_sense_are_refused() -> None:
     ):
         with pytest.raises(MembershipError):
             leader.raft.propose_change(op, nid, "h:1", incarnation, 0)
-    with pytest.raises(TryAgain, match="does not lead"):
+    with pytest.raises(TryAgain, match="not the leader"):
         cluster.nodes["2"].raft.propose_change("remove", "3", "", 0, 0)
 
 

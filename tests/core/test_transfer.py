@@ -132,7 +132,7 @@ def test_3_10_who_cannot_lead_is_refused() -> None:
     for nid in ("1", "4", "nobody"):
         with pytest.raises(MembershipError):
             raft.transfer(nid)
-    with pytest.raises(TryAgain, match="does not lead"):
+    with pytest.raises(TryAgain, match="not the leader"):
         raft_of().transfer("2")
     tick(raft, CONFIG.election_ticks_max - 1)
     raft.step(message(MessageKind.HEARTBEAT_REPLY, "2", raft.term))

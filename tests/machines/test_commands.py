@@ -273,9 +273,9 @@ def test_what_is_no_machine_is_refused_when_the_node_is_made(tmp_path: Any) -> N
         return str(error.value)
 
     assert "Socket.links: a socket cannot be stored" in refused(Socket)
-    assert "say of which type 'key' is" in refused(Unnamed)
-    assert "Variable.cache would be a variable of each process" in refused(Variable)
-    with pytest.raises(ConfigError, match=r"Clock.now: every machine has something of that name"):
+    assert "annotate the type of 'key'" in refused(Unnamed)
+    assert "Variable.cache would not be replicated" in refused(Variable)
+    with pytest.raises(ConfigError, match=r"Clock.now: Machine already uses that name"):
 
         class Clock(Machine):
             now = 3

@@ -17,7 +17,7 @@ from tests.process.scene import Scene, by_name
 
 LOG_KEPT_ENTRIES: Final = 1100  # more entries than a node keeps after a snapshot
 DISK_FULL_AT: Final = 4096  # file size in bytes
-TAKEN_IN: Final = " taken in by cluster "  # logged by a new member
+TAKEN_IN: Final = " joined cluster "  # logged by a new member
 INSTALLED: Final = " received from "  # logged by a node that receives a snapshot
 
 

@@ -164,7 +164,9 @@ def test_a_write_that_a_node_holds_back_does_not_happen_later(shop: Cluster, way
     with WAYS[way](node.addr, timeout=3, silence=3) as client, other.client() as plain:
         assert client.command("INCR", "n") == 1
         with standing_still(node):
-            with pytest.raises(Uncertain, match="it may have happened, and will not any more"):
+            with pytest.raises(
+                Uncertain, match="it may have happened, but it will not happen later"
+            ):
                 client.command("INCR", "n")
             assert plain.get("n") == "1"
         with node.client() as late:

@@ -137,7 +137,7 @@ def test_the_one_node_with_another_handler_stops_alone(made: Made, mode: str) ->
     eventually(lambda: press(cluster.leader(), ["sound"], most=20) == 20, what=cluster.tails)
     assert all(node in cluster.running() for node in others)
     for node in others:
-        assert re.search(r"node 3 has other data than this node since entry \d+", node.text())
+        assert re.search(r"node 3 has differed from this node since entry \d+", node.text())
 
 
 def deal(cluster: Cluster, seed: int, turns: int) -> None:
@@ -222,7 +222,7 @@ def test_a_wrong_node_stays_down_until_its_files_are_deleted(
     odd.env["HANDLER_VERSION"] = "1"  # fixed, but its snapshot still has wrong data
     odd.start()
     eventually(lambda: odd.process and odd.process.poll() == 1, what=odd.text)
-    assert "was stopped since its data were wrong" in odd.text().splitlines()[-1]
+    assert "was stopped because its data were wrong" in odd.text().splitlines()[-1]
     shutil.rmtree(odd.folder)
     odd.folder.mkdir()
     odd.start()

@@ -110,7 +110,7 @@ def test_a_folder_with_files_of_other_nodes_only_is_said(
     other = make(nid="2")
     other.start()
     assert "node 2 has no files in" in caplog.text
-    assert "files of 1: to go on with them give that id with -i" in caplog.text
+    assert "files of 1; to use them, give that id with -i" in caplog.text
     other.shutdown()
     assert other.join(60)
     caplog.clear()
@@ -182,7 +182,10 @@ def test_a_folder_relative_to_one_that_is_gone_is_refused(
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["start"], "'start' is no command; there are backup, bench, dump, import, rebalance, "),
+        (
+            ["start"],
+            "'start' is not a command; the commands are backup, bench, dump, import, rebalance, ",
+        ),
         (["-a", "127.0.0.1:5010", "--log-max", "0"], "--log-max: '0' is not a number"),
         (["-a", "127.0.0.1:5010", "--requirepass", ""], "--requirepass: the password is empty"),
         (["-a", "127.0.0.1:5010", "--heartbeat-ms", "5"], "--heartbeat-ms: '5' is not a number"),
@@ -208,7 +211,7 @@ def test_what_cannot_be_used_is_named(words: list[str], said: str, tmp_path: Pat
     [
         (["-l", "note"], "note is not a snapshot of this program or of pyraft"),
         (["-l", "none"], "cannot read none: No such file or directory"),
-        (["--dir", "note"], "{}/note is a file, where a folder is wanted"),
+        (["--dir", "note"], "{}/note is a file, not a folder"),
         (["--dir", "note/n1"], "cannot make folder {}/note/n1: Not a directory"),
     ],
 )
@@ -224,8 +227,8 @@ def test_a_dump_that_cannot_be_written_ends_in_a_line(tmp_path: Path) -> None:
     snapshot.write_text(repr({"_META_": {}, **{f"key {n}": "v" * 100 for n in range(10_000)}}))
     dump = f"{sys.executable} -m pyraft_fast dump {snapshot}"
     for end, said in (
-        ("> /dev/full", "pyraft-fast: cannot write what is read: No space left on device\n"),
-        (">&-", "pyraft-fast: cannot write what is read: standard output is closed\n"),
+        ("> /dev/full", "pyraft-fast: cannot write the dump: No space left on device\n"),
+        (">&-", "pyraft-fast: cannot write the dump: standard output is closed\n"),
         ("| head -1", ""),
     ):
         done = subprocess.run(
@@ -325,7 +328,7 @@ def test_a_process_that_the_program_forked_holds_nothing_of_the_node(
         eventually(lambda: told.exists() and told.read_text().endswith("\n"))
         pid, _, answer = told.read_text().partition(" ")
         try:
-            assert "TryAgain('the node does not run" in answer
+            assert "TryAgain('the node is not running" in answer
             sock.sendall(b"PING\r\n")
             assert sock.recv(10) == b"+PONG\r\n"
             node.kill()

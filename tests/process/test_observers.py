@@ -92,7 +92,7 @@ def test_a_leader_of_the_released_version_gives_an_observer_no_vote(
     old.start()
     eventually(old.answers)
     observer = nodes("2").start("--observer", "-e", f"1/{old.addr}")
-    eventually(lambda: "an older release knows no members" in observer.text())
+    eventually(lambda: "an older release does not support" in observer.text())
     assert old.info()["raft_voters"] == "1"
     assert old.stop() == 0
     old.env = {}

@@ -18,7 +18,7 @@ from tests.process.history import Load, final_reads
 from tests.process.linearizability import judge
 from tests.samples import THINK_SECONDS, sample
 
-OTHER_CLUSTER = "belongs to another cluster"
+OTHER_CLUSTER = "belongs to a different cluster"
 
 
 def recover(node: Node, *flags: str) -> subprocess.CompletedProcess[str]:

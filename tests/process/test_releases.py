@@ -28,7 +28,7 @@ from tests.samples import IS_LONG, THINK_SECONDS, sample
 ITEMS = 2500  # too many for one log entry
 REASONS = re.compile(
     r"has version \d|read-only while|nodes? [\d, ]+ do(es)? not have it|not reported|"
-    r"the node stops|leader|majority|load|start",
+    r"is stopping|leader|majority|load|start",
     re.IGNORECASE,
 )
 

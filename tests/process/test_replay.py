@@ -210,7 +210,7 @@ def test_what_cannot_be_compared_is_said(shop: Shop, tmp_path: Path) -> None:
     both = ["--program", shop.program(), "--before", shop.program()]
     done = replay(str(copy), *both)
     assert done.returncode == 0, done.stderr
-    assert "is not whole from offset" in done.stdout
+    assert "is incomplete from offset" in done.stdout
     done = replay(str(log), "--program", shop.program())
     assert (done.returncode, done.stdout) == (2, "")
     assert "there is no snapshot yet to compare with" in done.stderr

@@ -105,7 +105,10 @@ def test_a_stranger_does_not_join_and_a_node_with_the_secret_does(
     try:
         made.start("--cluster-secret-file", str(secret), *PATIENT)
         first = made.nodes[0]
-        said = {(): "asks for a cluster secret", ("--cluster-secret-file", str(other)): "another"}
+        said = {
+            (): "asks for a cluster secret",
+            ("--cluster-secret-file", str(other)): "a different cluster secret",
+        }
         for flags, why in said.items():
             stranger = nodes("4").start("-e", first.addr, *flags)
             eventually(lambda s=stranger, w=why: w in s.text(), what=f"a reason with {why!r}")

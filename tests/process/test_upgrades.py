@@ -148,7 +148,7 @@ def test_a_program_is_upgraded_node_by_node_and_halfway_back(
     writer = Writer(nodes, "add sum", "price price:# 100", "stamp stamp:#", "leave leave:#")
     try:
         restart(second, programs["second"])
-        assert "handler 'price' has other code than the log was written with" in second.text()
+        assert "handler 'price' has changed since the log was written" in second.text()
         restart(first, programs["second"])
         with (
             third.client() as client,

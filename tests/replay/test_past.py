@@ -87,7 +87,7 @@ def test_a_torn_end_is_told_and_what_is_before_it_is_there(tmp_path: Path) -> No
     path.write_bytes(data)
     past = Past([str(path)])
     assert [index for index, _ in entries(past)] == list(range(1, 10))
-    assert "is not whole" in past.ended
+    assert "is incomplete" in past.ended
 
 
 def test_files_that_go_meanwhile_can_still_be_read(tmp_path: Path) -> None:

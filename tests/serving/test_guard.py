@@ -112,7 +112,7 @@ def test_without_an_answer_all_handlers_of_the_entry_are_named(tmp_path: Path) -
         hear(node, "2", wrong)
         hear(node, "3", wrong)
         eventually(lambda: node.failures)
-        assert "one of its handlers 'lpush', 'set' had another result" in node.failures[0][0]
+        assert "one of its handlers 'lpush', 'set' had a different result" in node.failures[0][0]
 
 
 def test_an_inexact_difference_is_narrowed_down(tmp_path: Path) -> None:
@@ -146,7 +146,7 @@ def test_a_node_in_the_majority_names_the_odd_one_once(tmp_path: Path) -> None:
         hear(node, "2", good)
         hear(node, "3", wrong)
         hear(node, "3", wrong)
-        lines = [line for line in node.lines if "node 3 has other data" in line]
+        lines = [line for line in node.lines if "node 3 has differed" in line]
         assert len(lines) == 1 and "since entry 2" in lines[0]
         assert not node.failures
 

@@ -331,7 +331,7 @@ def test_who_waits_for_the_next_snapshot_is_told_when_the_node_stops(tmp_path: P
 
         serving.loop.call_soon_threadsafe(ask_and_stop)
         for future in futures[1:]:
-            with pytest.raises(TryAgain, match="stops"):
+            with pytest.raises(TryAgain, match="stopping"):
                 future.get(20)
 
 

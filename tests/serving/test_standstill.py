@@ -67,4 +67,4 @@ def test_it_asks_others_again_and_says_once_that_none_helps() -> None:
     assert 10 <= len(scene.done) <= 12
     asking, helpless = scene.said
     assert "getting the data from the other nodes" in asking
-    assert "no other node has given its data either" in helpless
+    assert "no other node has sent its data either" in helpless

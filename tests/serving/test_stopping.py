@@ -16,7 +16,7 @@ from pyraft_fast.serving.process.stopping import QUIET_SECONDS
 from pyraft_fast.serving.replica import propose, reads
 from tests.serving.fake import FakeLog, FakeNode, eventually, running, service
 
-REFUSED = "-TRYAGAIN the node stops; the command was not executed"
+REFUSED = "-TRYAGAIN the node is stopping; the command was not executed"
 NO_LEADER = RoleFact("follower", 2, "", "", False)
 
 

@@ -292,7 +292,7 @@ def test_what_is_watched_has_bounds(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     with running(tmp_path) as node, talkers(node.engine.port, 3) as (one, two, three):
         half = "k" * (WATCH_BYTES_MAX // 2)
         assert one.ask(f"WATCH {half}") == "OK"
-        assert one.ask(f"WATCH {half}2").startswith("-a client can watch keys of 1,048,576 bytes")
+        assert one.ask(f"WATCH {half}2").startswith("-a client can watch at most 1,048,576 bytes")
         monkeypatch.setattr(watches, "WATCHES_BYTES_MAX", WATCH_BYTES_MAX)
         two.ask("WATCH b")
         three.ask(f"WATCH {half}")

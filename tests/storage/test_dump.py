@@ -89,7 +89,7 @@ def test_a_snapshot_is_shown_item_by_item():
         "session 5: start 1, last batch 3",
         "k [1] 'v'",
         "'a b' [2] until 1234 ['x']",
-        "end, 2 keys, every checksum is right",
+        "end, 2 keys, all checksums match",
     ]
     disk.rot(path, len(disk.names[path].live) - 1, 1)
     lines = list(dump.lines(path, disk))

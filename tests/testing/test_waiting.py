@@ -68,7 +68,7 @@ def test_a_cluster_has_as_many_nodes_as_one_likes(nodes: int) -> None:
 
 
 def test_wrong_uses_are_refused(cluster: Cluster) -> None:
-    with pytest.raises(RaftException, match="no class that extends Machine"):
+    with pytest.raises(RaftException, match="not a subclass of Machine"):
         cluster[int]  # type: ignore[type-var]
     with pytest.raises(TypeError, match="missing a required argument"):
         cluster[Locks].take()  # type: ignore[call-arg]

@@ -23,8 +23,8 @@ NO_ANSWER: Final = object()
 def too_many_calls() -> TryAgain:
     """The program's form of back-pressure. With a client, we stop reading its socket instead."""
     return TryAgain(
-        "too many commands of this process wait for their answers; this one was not executed: "
-        "wait for some of them, then try it again"
+        "too many commands of this process are waiting for their answers; this one was not "
+        "executed: wait for some of them, then try it again"
     )
 
 

@@ -138,7 +138,7 @@ def reset(connection: Connection, words: Words) -> Any:
     return Status("RESET")
 
 
-@COMMANDS.connection("SELECT index", "1.0.0", "Chooses the database of the next commands.")
+@COMMANDS.connection("SELECT index", "1.0.0", "Selects the database for later commands.")
 def select(connection: Connection, words: Words) -> Any:
     front = connection.front
     try:
@@ -189,7 +189,7 @@ def discard(connection: Connection, words: Words) -> Any:
 @COMMANDS.connection(
     "WATCH key ...",
     "2.2.0",
-    "Lets the next transaction happen only if no key changes before it.",
+    "Makes the next transaction run only if none of these keys changes.",
     group="transactions",
     in_multi=True,
     access="",

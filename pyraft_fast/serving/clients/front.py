@@ -125,7 +125,7 @@ class Front:
 
     def halt(self) -> None:
         """The data are wrong, so no answer that came from them may leave."""
-        error = Uncertain("the node stops, since its data are not the majority's")
+        error = Uncertain("the node is stopping because its data differ from the majority's")
         for origin in [*self.proposer.dirty, *self.clients.values()]:
             origin.lapse(error)
 

@@ -24,8 +24,8 @@ SHOWN_LENGTH_MAX: Final = 1024  # of a word
 SLOWLOG_SHOWN: Final = 10
 EVENT: Final = "command"
 NOTHING_SLOW: Final = (
-    "No command has taken long. LATENCY notes what takes as many milliseconds as "
-    "latency-monitor-threshold says; 0 notes nothing."
+    "No slow commands were recorded. LATENCY records those that take at least "
+    "latency-monitor-threshold milliseconds; 0 turns it off."
 )
 SLOWLOG_HELP: Final = """\
 SLOWLOG <subcommand> [<arg> ...]. Subcommands are:
@@ -152,7 +152,7 @@ def _line(text: str) -> Message:
     return message
 
 
-@COMMANDS.connection("MONITOR", "1.0.0", "Shows what all clients send, as it comes.")
+@COMMANDS.connection("MONITOR", "1.0.0", "Streams the commands that clients send.")
 def monitor(connection: Connection, words: Words) -> Any:
     monitors = connection.front.monitors
     if connection not in monitors and len(monitors) >= MONITORS_MAX:

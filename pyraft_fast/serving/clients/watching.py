@@ -60,7 +60,7 @@ class Watching:
         known = self._by_client.get(client)
         nbytes = cost_of(keys) + (0 if known is None else known.nbytes)
         if nbytes > WATCH_BYTES_MAX:
-            raise CommandError(f"a client can watch keys of {WATCH_BYTES_MAX:,} bytes at most")
+            raise CommandError(f"a client can watch at most {WATCH_BYTES_MAX:,} bytes of keys")
         proposer = self._front.proposer
         if known is None:
             known = self._new()

@@ -101,7 +101,7 @@ def decode(data: bytes) -> Report | Ask | Answer | None:
 
 def _number(value: object) -> int:
     if type(value) is not int or not 0 <= value <= WORD:
-        raise ValueError(f"{value!r:.40} is no 64-bit number")
+        raise ValueError(f"{value!r:.40} is not a 64-bit number")
     return value
 
 

@@ -38,7 +38,7 @@ def refuse_diverged(folder: str, nid: str) -> None:
     except OSError as error:
         raise StartError(f"cannot read {path}: {error.strerror}") from None
     raise StartError(
-        f"node {nid} was stopped since its data were wrong ({why}); delete its files in {folder} "
+        f"node {nid} was stopped because its data were wrong ({why}); delete its files in {folder} "
         f"and start it again to get the data of the others, or delete {path} alone to keep what "
         "it has"
     )

@@ -169,7 +169,7 @@ class Guard:
     def _warn(self, nid: str, index: int) -> None:
         self._warned.add(nid)
         self._host.log_warn(
-            f"node {nid} has other data than this node since entry {index} or before; "
+            f"node {nid} has differed from this node since entry {index} or earlier; "
             f"a majority agrees with this node up to entry {self.judge.agreed()}"
         )
 
@@ -181,7 +181,7 @@ class Guard:
         self._owner.halt()
         self._tell()  # the others must know what this node had, or they could not judge themselves
         text = f"data differ from those of {_nodes(verdict.others)} at entry {verdict.index}"
-        self._host.log_error(f"{text}; serving nothing any more")
+        self._host.log_error(f"{text}; no longer serving clients")
         try:
             mark_diverged(self._folder, self._host.nid, text)
         except OSError as error:  # the sums in the next snapshot still show it
@@ -216,8 +216,8 @@ class Guard:
             place = -1 if details is None else first_command(details.digests, answer.commands)
             if details is not None and place >= 0:
                 self._culprit = (
-                    f"handler {details.names[place]!r} (command {place + 1} of the entry) had "
-                    f"another result here than on {_nodes(verdict.others)}"
+                    f"handler {details.names[place]!r} (command {place + 1} of the entry) had a "
+                    f"different result here than on {_nodes(verdict.others)}"
                 )
 
     def _stop(self) -> None:
@@ -233,7 +233,7 @@ class Guard:
         )
         where = f"entry {verdict.index}"
         if not verdict.exact:
-            where += f" or one before it, behind entry {verdict.agreed}"
+            where += f" or an earlier one, after entry {verdict.agreed}"
         return f"this node's data differ from {whose} since {where}: {self._what(verdict)}. {CURE}"
 
     def _what(self, verdict: Verdict) -> str:
@@ -241,12 +241,12 @@ class Guard:
             return self._culprit
         details = self.track.details(verdict.index) if verdict.exact else None
         if details is None:
-            return "which handler had another result here cannot be told any more"
+            return "the handler that caused it can no longer be identified"
         names = sorted(set(details.names))
         shown = ", ".join(map(repr, names[:NAMES_SHOWN]))
         more = "" if len(names) <= NAMES_SHOWN else f" and {len(names) - NAMES_SHOWN} more"
         return (
-            f"one of its handlers {shown}{more} had another result here than on "
+            f"one of its handlers {shown}{more} had a different result here than on "
             f"{_nodes(verdict.others)}"
         )
 

@@ -411,7 +411,7 @@ class Engine:
                 call = self._calls.popleft()
             except IndexError:
                 return
-            call.finish(TryAgain("the node does not run; the command was not executed"))
+            call.finish(TryAgain("the node is not running; the command was not executed"))
 
     def _ask(self, name: str, *fields: Any) -> Future:
         future, request = Future((name, *fields)), Request(name, fields)
@@ -433,7 +433,7 @@ class Engine:
             with contextlib.suppress(RuntimeError):  # the loop has just closed
                 loop.call_soon_threadsafe(action, service)
                 return future
-        future.set(TryAgain("the node does not run; nothing was done"))
+        future.set(TryAgain("the node is not running; nothing was done"))
         return future
 
     def catch_up(self) -> Future:

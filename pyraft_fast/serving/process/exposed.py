@@ -20,14 +20,14 @@ def exposure(settings: Settings) -> list[str]:
         return said
     if _lets_anyone_in(settings) and not settings.protected:
         said.append(
-            f"other machines can reach port {settings.port}, and no password is asked for: whoever "
-            "does can read and change all data. Set one with --requirepass, or keep other machines "
-            "out with --protected"
+            f"other machines can reach port {settings.port}, and it needs no password, so anyone "
+            "can read and change all data. Set one with --requirepass, or keep other machines out "
+            "with --protected"
         )
     if not settings.has_door:
         said.append(
-            f"other machines can reach port {settings.port + 1}, and whoever does can act as a "
-            "node of this cluster: give all nodes the same --cluster-secret-file"
+            f"other machines can reach port {settings.port + 1}, so anyone can act as a node of "
+            "this cluster: give all nodes the same --cluster-secret-file"
         )
     return said
 

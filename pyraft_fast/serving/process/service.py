@@ -87,7 +87,7 @@ class Service:
         self._listener, self._secured = listener, secured
         for name in self.shard.rows.hidden():
             self.host.log_warn(
-                f"handler {name!r} is never called by clients: {name} concerns their connection; "
+                f"handler {name!r} is never called by clients: {name} is a connection command; "
                 "give it another name"
             )
         self.shard.begin()

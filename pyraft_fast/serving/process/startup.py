@@ -26,7 +26,7 @@ def make_folder(folder: str) -> None:
     try:
         Path(folder).mkdir(parents=True, exist_ok=True)
     except FileExistsError:
-        raise StartError(f"{folder} is a file, where a folder is wanted") from None
+        raise StartError(f"{folder} is a file, not a folder") from None
     except OSError as error:
         raise StartError(f"cannot make folder {folder}: {error.strerror}") from None
     if not os.access(folder, os.W_OK | os.X_OK):
@@ -65,8 +65,8 @@ def doubts(settings: Settings) -> list[str]:
         _refuse_swapped(settings, found)
         shown = ", ".join(found[:NIDS_SHOWN])
         said.append(
-            f"node {nid} has no files in {folder} and starts without data; there are files of "
-            f"{shown}: to go on with them give that id with -i"
+            f"node {nid} has no files in {folder} and starts without data; the folder has files of "
+            f"{shown}; to use them, give that id with -i"
         )
     if settings.alone_in_list:
         said.append(
@@ -106,8 +106,8 @@ def _doubts_about_address(settings: Settings) -> list[str]:
     if host in ANYWHERE or (is_loopback(host) and _lists_other_machines(settings)):
         listening = f", and --bind {host} to listen everywhere" if host in ANYWHERE else ""
         return [
-            f"others are told to find this one at {settings.addr}, which is their own machine; "
-            f"give an address of this machine with -a{listening}"
+            f"other nodes are told to reach this one at {settings.addr}, which to them means their "
+            f"own machine; give an address of this machine with -a{listening}"
         ]
     if not is_loopback(settings.bind_host) and is_loopback(resolve_host(settings.bind_host)):
         return [

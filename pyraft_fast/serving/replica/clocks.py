@@ -150,8 +150,8 @@ class Clocks:
                 self._said[who] = now
                 way = "ahead of" if ms > 0 else "behind"
                 self._host.log_warn(
-                    f"the clock of {who} is {abs(ms) / 1000:.1f} s {way} the cluster's time: set "
-                    "it right (NTP); nothing depends on it as long as most clocks are right"
+                    f"the clock of {who} is {abs(ms) / 1000:.1f} s {way} the cluster's time: "
+                    "correct it (NTP); this is harmless as long as most clocks are right"
                 )
 
     @property

@@ -494,8 +494,8 @@ class Shard(VersionOwner):
         elif isinstance(error, NodeFailure):
             self.fail(str(error), 1)
         else:
-            logger.error("applying the log failed behind entry %d", index, exc_info=error)
-            self.fail(f"applying the log failed behind entry {index}: {error!r}", 1)
+            logger.error("applying the log failed after entry %d", index, exc_info=error)
+            self.fail(f"applying the log failed after entry {index}: {error!r}", 1)
 
     def settle(self) -> None:
         """Send the answers, and let connections resume their held commands."""
@@ -570,7 +570,7 @@ class Shard(VersionOwner):
     def ask(self, future: Future, request: Request) -> None:
         """Pass a request on to consensus."""
         if self.is_stopping:
-            future.set(TryAgain("the node stops; nothing was done"))
+            future.set(TryAgain("the node is stopping; nothing was done"))
         elif self.consensus is None:
             future.set(ClusterDown("the consensus process is not running; nothing was done"))
         else:

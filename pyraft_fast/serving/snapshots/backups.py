@@ -49,7 +49,7 @@ class Backups:
     def begin(self, answer: Future) -> None:
         """Start a backup, and answer with its name."""
         if len(self._known) >= BACKUPS_MAX:
-            answer.set(TryAgain(f"{BACKUPS_MAX} backups are being fetched from this node already"))
+            answer.set(TryAgain(f"this node is already sending {BACKUPS_MAX} backups"))
             return
         name = secrets.token_hex(8)
         backup = self._known[name] = Backup(self._loop.time())

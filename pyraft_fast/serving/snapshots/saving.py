@@ -84,7 +84,7 @@ class Saving:
     def _write_wanted(self) -> None:
         """Start one snapshot for all waiters, as soon as none is being written or loaded."""
         if self._owner.is_ending():
-            error = TryAgain("the node stops; no snapshot was written")
+            error = TryAgain("the node is stopping; no snapshot was written")
         elif self._applier.index == 0:
             error = TryAgain("there is nothing to write yet")
         elif self.writer.busy or self._owner.is_loading():

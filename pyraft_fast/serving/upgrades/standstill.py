@@ -126,8 +126,8 @@ class Standstill:
         elif self._host.store.level == 1 and not self._versions.has_new_others:
             if waited > LEGACY_SECONDS:
                 self._host.log_warn(
-                    f"{error}; the other nodes' release cannot give their data for that, so it is "
-                    "run as this program does it"
+                    f"{error}; the other nodes' release cannot send their data instead, so it runs "
+                    "with this program's code"
                 )
                 self._versions.forget_before()
         elif waited > OTHERS_SECONDS and (not self._asked or now - self._asked > ASK_SECONDS):
@@ -139,6 +139,6 @@ class Standstill:
         elif waited > HELP_SECONDS and not self._has_helped:
             self._has_helped = True
             self._host.log_error(
-                f"{error}; no other node has given its data either, maybe since all run the same "
-                f"program. {CURE}"
+                f"{error}; no other node has sent its data either, perhaps because all run the "
+                f"same program. {CURE}"
             )

@@ -220,7 +220,7 @@ class Versions:
             if len(encode(self.mine)) > DIGESTS_BYTES_MAX:
                 self.host.fail(
                     f"this program has {len(offers)} write commands of its own, more than nodes "
-                    "can tell each other: give them shorter names, or fewer with more words",
+                    "can list to each other: shorten their names, or merge some of them",
                     1,
                 )
                 return
@@ -252,9 +252,9 @@ class Versions:
                 versions = [one.version for one in self.mine.offers.get(key, ())]
                 if said.version in versions and self._fits(key, said):
                     self._warn(
-                        f"handler {key!r} has other code than the log was written with, and the "
-                        f"same version {said.version}: what the log holds of it is not run by "
-                        "this code; if it does something else to the data, state a new version"
+                        f"handler {key!r} has changed since the log was written, but still has "
+                        f"version {said.version}: its logged commands will not run with the new "
+                        "code; if it changes the data differently, give it a new version"
                     )
         if before != bool(self.foreign):
             self._owner.update_loading()
@@ -355,9 +355,8 @@ class Versions:
                 own = mine.get(one.version)
                 if own is not None and own.code != one.code and own.code and one.code:
                     self._warn(
-                        f"handler {name!r} has other code on node {nid} than here, and the same "
-                        f"version {one.version}: if it does something else to the data, state a "
-                        "new version"
+                        f"handler {name!r} has different code on node {nid}, but the same version "
+                        f"{one.version}: if it changes the data differently, give it a new version"
                     )
 
     def _warn(self, text: str) -> None:

@@ -157,7 +157,7 @@ def _check_files(settings: Settings, own: Mapping[str, Any]) -> None:
             setattr(wanted, other, value)
         try:
             if settings.tls_cluster and name != "tls_auth_clients":
-                raise ConfigError("nodes use it, too: change the file itself, which is read anew")
+                raise ConfigError("nodes use it too: change the file itself, which is reloaded")
             check_change(wanted)
         except ConfigError as error:
             raise _refusal(SETTINGS[name].config, str(error)) from None

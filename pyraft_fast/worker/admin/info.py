@@ -401,7 +401,7 @@ SECTIONS: Final = {
 }
 
 
-@COMMANDS.local("ROLE", "2.8.12", "Tells whether this node leads.")
+@COMMANDS.local("ROLE", "2.8.12", "Returns this node's role.")
 def do_role(node: Any, words: Words) -> list[Any]:
     alone(words)
     facts = node.info_facts()

@@ -216,7 +216,9 @@ ELSEWHERE: Final = (
 
 
 @COMMANDS.local(
-    "SENTINEL [subcommand] [argument ...]", "2.8.4", "Tells clients of Sentinel who leads."
+    "SENTINEL [subcommand] [argument ...]",
+    "2.8.4",
+    "Tells Sentinel clients which node is the leader.",
 )
 def do_sentinel(node: Any, words: Words) -> Any:
     if len(words) < 2:
@@ -224,7 +226,7 @@ def do_sentinel(node: Any, words: Words) -> Any:
     name = option(words[1])
     if name in ELSEWHERE:
         raise CommandError(
-            f"SENTINEL {name} does not exist here: the cluster knows its members by itself, see "
+            f"SENTINEL {name} does not exist here: the cluster manages its own members; see "
             "RAFT HELP and CONFIG"
         )
     found = SUBCOMMANDS.get(name)

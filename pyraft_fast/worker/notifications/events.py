@@ -479,7 +479,7 @@ class Events:
                 try:
                     self._tell_all(rule(look, None if reply is NIL_ARRAY else reply), node.store)
                 except Exception:
-                    logger.exception("the events of a command %r cannot be told", name)
+                    logger.exception("cannot determine the events of command %r", name)
             return reply
 
         return run
