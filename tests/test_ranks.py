@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import copy
+import functools
 import gc
+import multiprocessing
 import sys
 import tracemalloc
 from collections.abc import Callable
@@ -281,13 +283,28 @@ CHANGES: dict[str, tuple[int, Callable[[Any], Any]]] = {
 }
 
 
+def in_own_process(test: Callable[..., None]) -> Callable[..., None]:
+    """Run a test in a forked child, where failing allocations cannot hit the runner's threads."""
+
+    @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+    @functools.wraps(test)
+    def forked(**arguments: Any) -> None:
+        pytest.importorskip("_testcapi")
+        child = multiprocessing.get_context("fork").Process(
+            target=test, kwargs=arguments, daemon=True
+        )
+        child.start()
+        child.join()
+        assert child.exitcode == 0, "the child's traceback is in the captured output"
+
+    return forked
+
+
 def starved(change: Callable[[Any], Any], value: Any, start: int, stop: int) -> bool:
     """Make a change while allocations fail from number `start` on. Return True if it succeeded."""
-    testcapi = pytest.importorskip("_testcapi")
-    # The hook affects the whole process. Keep other threads and finalizers from running under it.
-    restore, interval = testcapi.remove_mem_hooks, sys.getswitchinterval()
-    sys.setswitchinterval(1.0)
-    gc.disable()
+    testcapi = sys.modules["_testcapi"]
+    restore = testcapi.remove_mem_hooks
+    gc.disable()  # no finalizer may run under the hook
     try:
         testcapi.set_nomemory(start, stop)
         change(value)
@@ -296,11 +313,11 @@ def starved(change: Callable[[Any], Any], value: Any, start: int, stop: int) -> 
     finally:
         restore()
         gc.enable()
-        sys.setswitchinterval(interval)
     return True
 
 
 @pytest.mark.parametrize("name", CHANGES)
+@in_own_process
 def test_a_change_without_memory_is_whole_or_none(name: str) -> None:
     size, change = CHANGES[name]
     before, after = list(full(size)), full(size)
@@ -321,6 +338,7 @@ def test_a_change_without_memory_is_whole_or_none(name: str) -> None:
 
 @pytest.mark.parametrize("member", ["member:000003", "new"])
 @pytest.mark.parametrize("size", [5, 10, 85, 170, 341, 600])  # the dict must grow, or need not
+@in_own_process
 def test_a_sorted_set_without_memory_keeps_both_halves_alike(member: str, size: int) -> None:
     for start in range(60):
         value = SortedSet(many(size))

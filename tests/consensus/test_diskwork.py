@@ -9,6 +9,7 @@ import threading
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import ClassVar, cast
 
 import pytest
@@ -158,15 +159,18 @@ def test_an_idle_log_is_sealed_once(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_once_a_second_is_synced_under_load_and_at_rest(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(diskwork, "REST_SECONDS", 0.01)
-    monkeypatch.setattr(diskwork, "SYNC_SECONDS", 0.05)
+    clock = SimpleNamespace(seconds=0.0)
+    monkeypatch.setattr(diskwork, "monotonic", lambda: clock.seconds)
 
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
         index = 0
         while wal.calls.count(("sync",)) < 4:  # the first one for the new term
             index += 1
+            clock.seconds += 1 / 16
             disk.submit(write(index, b"x", done=lambda i=index: heard.append(i)))
             await until(lambda i=index: i in heard)
-        assert index > 20
+        assert index == 2 + 3 * 16
+        clock.seconds += 1
         await until(lambda: wal.calls[-2:] == [("sync",), ("seal",)])
 
     run(test, EVERYSEC)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import socket
+import sys
 from collections.abc import Iterator
 from datetime import datetime, timezone
 from typing import Any, ClassVar
@@ -173,7 +174,8 @@ def test_a_call_tells_its_parameters_as_a_function_does(run: Bench) -> None:
     for call, is_awaited in ((run.node[Stock].put, True), (run.node.sync[Stock].put, False)):
         assert str(inspect.signature(call)) == "(item: str, amount: int = 1) -> int"
         assert call.__doc__ == "Adds to what is there."
-        assert asyncio.iscoroutinefunction(call) == is_awaited
+        knows_marks = inspect if sys.version_info >= (3, 12) else asyncio
+        assert knows_marks.iscoroutinefunction(call) == is_awaited
 
 
 def test_a_caller_waits_for_what_its_command_has_looked_at(run: Bench) -> None:

@@ -26,4 +26,5 @@ def started(folder: Path, *machines: type[Machine]) -> Iterator[RaftNode]:
     try:
         yield node
     finally:
-        node.engine.stop()
+        node.shutdown()
+        node.join()
