@@ -8,6 +8,7 @@ The layout is msgspec's own wherever it has one, so either side reads what the o
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import operator
 import types
@@ -227,6 +228,9 @@ class Map(Codec):
     def __init__(self, key: Codec, item: Codec) -> None:
         self.key = key
         self.item = item
+        # msgspec cannot read such keys from JSON, where all keys are strings.
+        is_plain = isinstance(key, Scalar) and not key.allows(kinds.BoolType, kinds.NoneType)
+        self.has_json_keys = not is_plain
 
     def children(self) -> abc.Iterable[Codec]:
         return self.key, self.item
@@ -242,6 +246,12 @@ class Map(Codec):
             hash(data)
         except TypeError:
             return msgspec.json.encode(data).decode()
+        if use is Use.ARGUMENT and (data is None or isinstance(data, float | bool | tuple)):
+            # The log has no such keys. As text, 1.5 would change if the type is `float | str`.
+            text = repr(data) if isinstance(data, float) else msgspec.json.encode(data).decode()
+            with contextlib.suppress(ValidationError):
+                if self._lift_key(text, Use.FETCH) == key:
+                    return text
         return data
 
     def lift(self, data: Any, use: Use) -> Any:

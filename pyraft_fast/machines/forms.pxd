@@ -17,7 +17,7 @@ cdef class Form:
     cdef bint _lifts
     cdef bint _lowers
     cdef bint _lowers_answers
-    cdef bint _has_parted_keys
+    cdef bint _has_json_keys
     cdef bint _has_bytes
     cdef bint _has_bools
     cdef bint _has_sets

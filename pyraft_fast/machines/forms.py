@@ -100,10 +100,8 @@ class Form:
         except TypeError:  # a union of dataclasses
             self.classes = [part.cls for part in records]
         self.needs_codec = self._decode is None
-        self._has_parted_keys = any(
-            isinstance(part, Map) and not isinstance(part.key, Scalar) for part in parts
-        )
-        is_unusual = self.needs_codec or self._has_parted_keys
+        self._has_json_keys = any(isinstance(part, Map) and part.has_json_keys for part in parts)
+        is_unusual = self.needs_codec or self._has_json_keys
         self._lifts = is_unusual or any(part.post_init for part in records)
         self._lowers = self._lifts or self._has_sets or kinds.DateTimeType in infos
         self._lowers_answers = is_unusual or self._has_sets or kinds.AnyType in infos
@@ -124,7 +122,7 @@ class Form:
             if self.kind is bytes:
                 return word.encode("utf-8", "surrogateescape")
         is_json = self.is_parted and type(word) is str and word[:1] in ("{", "[")
-        lifts = self._lifts and is_exact and (is_typed or self._has_parted_keys)
+        lifts = self._lifts and is_exact and (is_typed or self._has_json_keys)
         if lifts or self.needs_codec:
             data = msgspec.json.decode(word) if is_json else word
             return self.codec.lift(data, Use.ARGUMENT if is_typed else Use.TEXT)

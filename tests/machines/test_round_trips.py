@@ -17,6 +17,7 @@ from hypothesis import strategies as st
 from pyraft_fast import Machine, converts, read, write
 from pyraft_fast._resp import ReplyParser, encode
 from pyraft_fast.client.typed import written
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines.shape import shape_of
 from pyraft_fast.testing import Cluster
 from tests.machines.bench import Bench, machine
@@ -193,6 +194,41 @@ def test_values_survive_restarts_and_a_migration(key: Typed, item: Typed, data: 
         assert exactly(cluster[old].get()) == exactly((items, values))
         cluster.upgrade(new)
         assert exactly(cluster[new].get()) == exactly((items, values[::-1]))
+
+
+def echoed(kind: Any, key: Any) -> str:
+    """Send a dict with this key through the log, and return what the write received."""
+
+    class Echo(Machine):
+        @write
+        def show(self, given: dict[kind, int]) -> str:
+            return repr(given)
+
+    with Cluster(Echo, nodes=1) as cluster:
+        answer = cluster[Echo].show({key: 1})
+    show = shape_of(Echo).methods["show"]
+    text = written(show, show.words(({key: 1},), {}))[1].decode()  # as our client sends it
+    assert Bench(Echo).command(show.pinned, text) == answer
+    return answer
+
+
+@pytest.mark.filterwarnings("ignore::pyraft_fast.testing.cluster.NotCompared")
+@pytest.mark.parametrize(
+    ("kind", "key"),
+    [
+        (float, 1.5), (float, float("inf")), (bool, True), (int | None, None),
+        (bytes | None, None),
+        (tuple[int, str], (1, "a")), (tuple[bytes, float], (b"\xff", 1.5)),
+    ],
+)  # fmt: skip
+def test_an_argument_may_have_keys_that_the_log_lacks(kind: Any, key: Any) -> None:
+    assert echoed(kind, key) == repr({key: 1})
+
+
+@pytest.mark.parametrize(("kind", "key"), [(float | str, 1.5), (Any, True), (Any, (1,))])
+def test_a_key_that_would_arrive_changed_is_refused(kind: Any, key: Any) -> None:
+    with pytest.raises(CommandError, match="a dict's key must be"):
+        echoed(kind, key)
 
 
 def test_a_stored_time_keeps_its_named_zone() -> None:
