@@ -298,8 +298,8 @@ def test_flags_are_told_to_all_who_are_connected(tmp_path: Path, ended: list[Clu
     leader, follower = cluster.leader(), cluster.follower()
     with follower.client() as client:
         client.execute_command("config.set", "dark", "on")
-        with socket.create_connection(("127.0.0.1", follower.port + 100), 60) as watcher:
-            lines = watcher.makefile()
+        address = "127.0.0.1", follower.port + 100
+        with socket.create_connection(address, 60) as watcher, watcher.makefile() as lines:
             assert json.loads(lines.readline()) == ["dark", "on"]
             client.execute_command("config.set", "dark", "off")
             assert json.loads(lines.readline()) == ["dark", "off"]
