@@ -49,7 +49,7 @@ ELECTION: Final[list[Bug]] = [
     ),
     bug(
         "vote-given-twice",
-        "whoever asks gets the vote, also the second one in a term",
+        "every candidate gets the vote, even a second one in the same term",
         (f"{_ELECTION}on_vote", "is_free = ", "is_free = True or "),
         (f"{_ELECTION}on_vote", "if not raft.vote:", "if raft.role is Role.FOLLOWER:"),
         (f"{_STATE}set_vote", 'self.vote in ("", vote)', "True"),

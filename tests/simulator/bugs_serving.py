@@ -42,7 +42,7 @@ SESSIONS: Final[list[Bug]] = [
     ),
     bug(
         "snapshot-without-sessions",
-        "whoever starts from a snapshot knows no batch that was applied before",
+        "a node that starts from a snapshot forgets which batches were applied",
         (f"{_APPLIER}meta", "self.sessions.copy()", "{}"),
         _OWN,
         seeds=40,

@@ -23,13 +23,13 @@ WAITING: Final[list[Bug]] = [
     ),
     bug(
         "touch-missed",
-        "who waits is not told of what came while its command ran",
+        "a blocked client misses elements that arrived while its command ran",
         (f"{_WAITS}_tried", "if waiter.has_missed:", "if False:"),
         seeds=40,
     ),
     bug(
         "asleep-behind-snapshot",
-        "who waits is not told of what a snapshot brought",
+        "a blocked client misses elements that a snapshot brought",
         ("serving.replica.shard:Shard._load_step", "self._owner.waits.all_touched()", "pass"),
         seeds=0,  # `test_scenarios` has a scene that catches it
     ),
@@ -48,7 +48,7 @@ MESSAGES: Final[list[Bug]] = [
     ),
     bug(
         "passed-by-in-silence",
-        "who goes on behind a snapshot keeps subscribers that have missed messages",
+        "a node that loads a snapshot keeps subscribers that have missed messages",
         ("serving.process.service:Service.entries_skipped", "close_all(", "(lambda *_: None)("),
         seeds=40,
     ),
@@ -87,7 +87,7 @@ TRANSACTIONS: Final[list[Bug]] = [
     ),
     bug(
         "exec-behind-a-change",
-        "what a command changes in place does not break a watch",
+        "a change in place does not break a watch",
         ("worker.data.watches:Watches.is_whole", "self._compare(key)", "pass"),
         seeds=40,
     ),
@@ -105,7 +105,7 @@ STREAMS: Final[list[Bug]] = [
     ),
     bug(
         "claimed-stays-with-both",
-        "who loses an entry to another consumer keeps it, too",
+        "a claimed entry stays with its previous consumer, too",
         (f"{_GROUP}deliver", _FORGET, "pass"),
         seeds=40,
     ),

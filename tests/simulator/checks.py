@@ -260,7 +260,7 @@ class Checks:
         term = durable.vote[0]
         require(
             term > message.term or (term == message.term and durable.term_at(message.index) >= 0),
-            "what is acknowledged is on disk, and its term", raft.nid, message, durable.vote,
+            "acknowledged entries and terms are on disk", raft.nid, message, durable.vote,
         )  # fmt: skip
 
     # The log on disk
@@ -300,7 +300,7 @@ class Checks:
             known = self.rules.committed.get(head.index)
             require(
                 known is not None and known.record == bytes(record),
-                "what is applied is what was committed", applier._host.nid, head,
+                "applied entries are the committed ones", applier._host.nid, head,
             )  # fmt: skip
 
     @loud

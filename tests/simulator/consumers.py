@@ -154,7 +154,7 @@ class Consumers(Kind):
             for entry_id in step.ids if step.what not in ("add", "ack") else ():
                 self.require(
                     step.begun <= done.get(entry_id, step.begun),
-                    "what was acknowledged does not come again",
+                    "an acknowledged entry is not delivered again",
                     entry_id,
                     step,
                 )
@@ -169,4 +169,4 @@ class Consumers(Kind):
         shown = list(self.delivered.values())
         self.require(len(set(shown)) == len(shown), "an entry is added once", shown)
         for text in shown:
-            self.require(not is_refused(self.texts[text]), "what was refused is not there", text)
+            self.require(not is_refused(self.texts[text]), "a refused entry is not stored", text)

@@ -160,7 +160,7 @@ class Kinds:
         rested = world.run(
             world.now + REST_SECONDS, lambda: all(kind.is_at_rest() for kind in playing)
         )
-        require(rested, "who waits gets what is there", [kind.name for kind in playing])
+        require(rested, "no client waits while there is data", [kind.name for kind in playing])
         for kind in playing:
             kind.over.set_result(None)
         self._await([task for kind in playing for task in kind.tasks])
@@ -174,7 +174,7 @@ class Kinds:
         done = world.run(world.now + END_SECONDS, lambda: all(task.done() for task in tasks))
         require(
             done or all(task.done() for task in tasks),
-            "who asks a cluster that is well comes to an end",
+            "a healthy cluster answers every command",
             [task.get_coro() for task in tasks if not task.done()],
         )
         for task in tasks:

@@ -118,6 +118,7 @@ class Line:
         self.socket: Socket | None = None
         self.ended: asyncio.Future[None] = lines.loop.create_future()  # nothing more arrives
         self.has_left = False  # the client has closed its end
+        self.was_cut_off = False  # its node accepted a subscription without reaching a majority
         self._there = self._back = 0.0  # when the newest bytes arrive
 
     @property

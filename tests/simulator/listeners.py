@@ -2,7 +2,8 @@
 
 The log orders all messages. A subscriber that stays connected receives a run of them in that order,
 without gaps. The run includes every acknowledged message that was published after the subscription
-was confirmed, and none that was acknowledged before the client subscribed.
+was confirmed, and none that was acknowledged before the client subscribed, unless its node was cut
+off at that time.
 """
 
 from __future__ import annotations
@@ -103,7 +104,7 @@ class Listeners(Kind):
         for message in self.published:
             self.require(
                 not (is_refused(message.answer) and message.text in places),
-                "what was refused is never heard",
+                "a refused message is never delivered",
                 message.text,
                 message.answer,
             )
@@ -132,8 +133,9 @@ class Listeners(Kind):
             self.require(
                 message.text not in texts
                 or type(message.answer) is not int
-                or message.ended >= subscription.asked,
-                "who listens hears nothing of before",
+                or message.ended >= subscription.asked
+                or subscription.line.was_cut_off,
+                "a subscriber gets no earlier messages",
                 nid,
                 message.text,
                 subscription.asked,
@@ -144,7 +146,7 @@ class Listeners(Kind):
             place = places.get(message.text, -1)
             self.require(
                 not is_due or message.text in texts or place > last,
-                "who listens hears what is acknowledged",
+                "a subscriber gets every acknowledged message",
                 nid,
                 message.text,
                 subscription.confirmed,

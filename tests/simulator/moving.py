@@ -91,7 +91,7 @@ class Moving:
             came = self.arrived.get((raft.incarnation, leader))
             require(
                 came is None or raft.ticks - came >= raft.config.election_ticks_min,
-                "who gets part of a message waits for the rest", raft.nid, leader, raft.ticks, came,
+                "a partial message delays an election", raft.nid, leader, raft.ticks, came,
             )  # fmt: skip
 
     def _stepped_down(self, raft: Raft, answers: dict[int, int]) -> None:

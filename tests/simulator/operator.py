@@ -129,7 +129,7 @@ class Operator:
                 self.forgetful = None
         elif machine is not None and machine.is_of_the_past:
             seen_by = [other.nid for other in self.machines() if self._has_seen(other, machine)]
-            require(not seen_by, "who was put back is not believed", machine.nid, seen_by)
+            require(not seen_by, "a rolled-back node is refused", machine.nid, seen_by)
         elif (
             machine is not None and machine.raft is not None and machine.service.shard.role.serving
         ):

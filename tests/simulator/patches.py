@@ -35,9 +35,9 @@ from pyraft_fast.consensus import (
 from pyraft_fast.consensus import clock as cluster_clock
 from pyraft_fast.core import log, replication
 from pyraft_fast.core.work import Config
-from pyraft_fast.errors import RaftException
+from pyraft_fast.errors import ClusterDown, RaftException
 from pyraft_fast.link import pipe, ring
-from pyraft_fast.serving.clients import ports
+from pyraft_fast.serving.clients import ports, subscribing
 from pyraft_fast.serving.process import child
 from pyraft_fast.serving.replica import apply, propose, reads, requests, shard
 from pyraft_fast.serving.snapshots import saving
@@ -346,6 +346,16 @@ def _disk_method(name: str) -> Callable[..., Any]:
     return method
 
 
+BEGIN_SUBSCRIPTION = subscribing._begin
+
+
+def _begin_subscription(connection: Any, words: Any, caught_up: Any) -> None:
+    """Begin it as the product does, and note on its line whether a majority had answered."""
+    if connection.transport is not None:
+        connection.transport.line.was_cut_off = isinstance(caught_up, ClusterDown)
+    BEGIN_SUBSCRIPTION(connection, words, caught_up)
+
+
 def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     """Yield each replacement as (owner, name, value)."""
     world, shape = simulation.world, simulation.shape
@@ -353,6 +363,7 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     for name, module in sorted(sys.modules.items()):
         if name.startswith("pyraft_fast.") and getattr(module, "time", None) is time:
             yield module, "time", clock
+    yield subscribing, "_begin", _begin_subscription
     for module, name in (
         (driver, "steady_ms"), (cluster_clock, "now_ms"), (cluster_clock, "steady_ms"),
         (status, "steady_ms"), (node, "now_ms"),

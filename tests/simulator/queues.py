@@ -146,7 +146,7 @@ class Queues(Kind):
         await asyncio.sleep(self.random.random() * MEETING_SECONDS)
         await pusher.ask("rpush", key, "x")
         await asyncio.wait([answer], timeout=REST_SECONDS)
-        self.require(answer.done(), "who waits gets what comes meanwhile", key)
+        self.require(answer.done(), "a blocked client gets new elements", key)
 
     async def _stand_in_line(self) -> None:
         """Check that blocked clients are served in the order of their arrival."""
@@ -165,7 +165,7 @@ class Queues(Kind):
             await asyncio.wait(waiting[number:], return_when=asyncio.FIRST_COMPLETED)
             self.require(
                 answer.done() and answer.result() == [key, str(number)],
-                "who waits longest is served first",
+                "the longest waiter is served first",
                 machine.nid,
                 number,
                 waiting,
@@ -193,7 +193,7 @@ class Queues(Kind):
         for pop in self.pops:
             self.require(
                 pop.words[0] != "blmove" or pop.element in ("", *moved),
-                "what was moved is there",
+                "a moved element is in its destination",
                 pop,
             )
         lost = [

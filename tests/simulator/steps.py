@@ -141,7 +141,7 @@ class Steps:
             if member.incarnation == raft.incarnation
             or self.heard.get((member.incarnation, raft.nid, term), -1.0) >= since
         ]
-        require(2 * len(followed) > len(voters), "who answers reads has a majority behind it",
+        require(2 * len(followed) > len(voters), "reads are confirmed by a majority",
                 raft.nid, term, context, by_lease, followed)  # fmt: skip
 
     def applied(self, nid: str, head: Header) -> None:
@@ -212,7 +212,7 @@ class Steps:
             if m.incarnation == raft.incarnation or answers.get(m.incarnation, -1) >= since
         ]  # fmt: skip
         is_safe = len(voters) >= 3 and len(there) > len(voters) // 2 + 1
-        require(is_safe, "who is replaced leaves a majority and one more",
+        require(is_safe, "a removal leaves a majority and one more",
                 raft.nid, gone, voters, there)  # fmt: skip
 
     def _held(self, raft: Raft, nid: str, incarnation: int, index: int) -> None:
@@ -223,7 +223,7 @@ class Steps:
         if incarnation in self.checks.of_the_past:
             return  # a leader that counted it finds out on the next contact
         held = durable.term_at(index)
-        require(held in (0, term), "what is counted is on disk",
+        require(held in (0, term), "counted entries are on disk",
                 raft.nid, nid, index, term, held)  # fmt: skip
 
     def asking(self, message: Message) -> None:

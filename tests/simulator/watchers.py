@@ -105,7 +105,7 @@ class Watchers(Kind):
             total = int(value[FIELD] if isinstance(value, dict) else value)
             self.require(
                 len(steps) <= total <= len(steps) + self.doubts[counter],
-                "what counts is what was acknowledged",
+                "counters match the acknowledged updates",
                 counter,
                 total,
                 len(steps),
