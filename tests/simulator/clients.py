@@ -49,8 +49,8 @@ class Pending:
     """A command in flight."""
 
     __slots__ = (
-        "argument", "client", "index", "invoked", "is_in_doubt", "is_ok", "is_over", "is_taken",
-        "key", "kind", "level", "machine", "once",
+        "argument", "client", "index", "invoked", "is_in_doubt", "is_ok", "is_over", "key",
+        "kind", "level", "machine", "may_be_doubt", "once",
     )  # fmt: skip
 
     def __init__(
@@ -63,7 +63,7 @@ class Pending:
         self.argument = argument
         self.invoked = machine.world.now
         self.is_over = self.is_ok = False
-        self.is_taken = False  # its node has received it
+        self.may_be_doubt = False  # an unknown outcome would count toward `doubts`
         self.level = LINEARIZABLE
         self.index = 0  # the node's applied index when the command ran
         self.once: tuple[str, ...] = ()  # the prefix of a write that is retried until answered
@@ -208,7 +208,7 @@ class Clients:
         future.add_done_callback(self.world.aloud(lambda done: self._answered(pending, done.value)))
         words = [*pending.once, *words]
         service = pending.machine.service
-        pending.is_taken = True
+        pending.may_be_doubt = True
         if pending.kind in LOCKING and self.random.random() < 0.5:
             row = service.front.rows.find_at(0, pending.kind)
             row.idle_score = 48  # guess that such writes change nothing, rightly or not
@@ -226,6 +226,9 @@ class Clients:
             if pending.is_in_doubt and isinstance(value, SURELY_NOT):
                 value = Uncertain("as before")
         if isinstance(value, Uncertain):
+            # Logs are so short here that a node may need snapshots even after a planned restart.
+            if "snapshot install" in str(value):
+                pending.may_be_doubt = False
             self._over(pending, Outcome.UNKNOWN, None)
         elif isinstance(value, RaftException):
             require(value.code in FAILURES, "an error a client may see", pending.kind, value)
@@ -259,8 +262,8 @@ class Clients:
 
     def _over(self, pending: Pending, outcome: Outcome, value: Any) -> None:
         if outcome is Outcome.UNKNOWN and pending.once and self.asking:
-            self.doubts += pending.is_taken
-            pending.is_in_doubt, pending.is_taken = True, False
+            self.doubts += pending.may_be_doubt
+            pending.is_in_doubt, pending.may_be_doubt = True, False
             delay = self.random.uniform(0.0, 0.5)
             self.world.harness.after(delay, self._send_again, pending)
             return
@@ -279,7 +282,7 @@ class Clients:
         if pending.level in JUDGED:
             self.history.append(operation)
         self.results[outcome.value] = self.results.get(outcome.value, 0) + 1
-        self.doubts += outcome is Outcome.UNKNOWN and pending.is_taken
+        self.doubts += outcome is Outcome.UNKNOWN and pending.may_be_doubt
         self.simulation.say(pending.machine.nid, "client %s", operation)
         if pending.client is not None:
             self._later(pending.client)

@@ -318,7 +318,7 @@ class Simulation:
         world.run(world.now + 0.5)
         clients.asking = False
         world.run(world.now + self.shape.answer_seconds + 0.5, lambda: not clients.pending)
-        require(clients.doubts == before, "nobody is left in doubt by what is planned", event)
+        require(clients.doubts == before, "a planned event leaves no client in doubt", event)
 
     def _finish(self) -> None:
         """Check that all nodes hold the same data, and that the history is linearizable."""
