@@ -131,8 +131,10 @@ def test_keys_go_until_there_is_room_and_hot_ones_stay(node: FakeNode, usage: Us
         eventually(lambda: usage() <= 0.97 * 40 * MIB)
         assert len(node.store.data) > 2000, "and no more goes than has to"
         assert sum(f"k{at}" in node.store.data for at in range(100)) >= 80
-        stats = dict(line.split(":") for line in client.ask("INFO stats").split("\r\n")[1:] if line)
-        assert int(stats["evicted_keys"]) == 5500 - len(node.store.data)
+        # A last eviction may still be on its way through the log.
+        eventually(
+            lambda: f"evicted_keys:{5500 - len(node.store.data)}\r\n" in client.ask("INFO stats")
+        )
 
 
 def test_a_limit_below_what_is_used_removes_all_and_then_refuses(
