@@ -93,12 +93,12 @@ def test_answers_that_are_lost_change_nothing(scene: Scene) -> None:
 
 
 def test_a_write_that_was_held_back_does_not_happen_later(scene: Scene) -> None:
-    client = scene.client(timeout=0.5)
+    client, began = scene.client(timeout=0.5), time.monotonic()
     assert client.command("INCR", "n", timeout=20) == 1
     scene.proxy.passes.clear()
     with pytest.raises(Uncertain, match=r"^INCR was not answered within 0.5 s: it may have"):
         client.command("INCR", "n")
-    scene.node.log.time_ms += 500
+    scene.node.log.time_ms += int((time.monotonic() - began) * 1000)  # it does not run by itself
     answers = len(scene.proxy.answers)
     scene.proxy.passes.set()
     eventually(lambda: any(b"TOOLATE" in each for each in scene.proxy.answers[answers:]))

@@ -17,6 +17,7 @@ import redis
 
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.node import RaftNode
+from pyraft_fast.serving.process.stopping import SILENT_SECONDS
 from tests.process.cluster import WAIT_SECONDS, Cluster, Node, eventually, free_port
 from tests.samples import THINK_SECONDS, sample
 
@@ -40,17 +41,26 @@ class Counter(threading.Thread):
         self.start()
 
     def run(self) -> None:
+        # A stopping node closes idle connections, and the next command may cross that. This is no
+        # doubt if the node then stays away; `check` shows that the command did not run.
+        crossed: list[str] = []
+        answered_at = time.monotonic()
         with self.node.client() as client:
             while not self.over.is_set() and self.refused < END:
+                was_idle = time.monotonic() - answered_at > SILENT_SECONDS
                 try:
                     client.incr(self.key)
+                    answered_at = time.monotonic()
+                    self.doubts += crossed
                     self.acknowledged += 1
                     self.over.wait(COUNTERS * THINK_SECONDS)
                 except CLEAR:
                     self.refused += 1
                 except redis.RedisError as error:
                     if NOT_SENT not in str(error):
-                        self.doubts.append(f"{type(error).__name__}: {error}")
+                        may_cross = was_idle and isinstance(error, redis.ConnectionError)
+                        found = crossed if may_cross else self.doubts
+                        found.append(f"{type(error).__name__}: {error}")
                     self.refused += 1
                     time.sleep(0.001)  # or it would starve the other threads
 
