@@ -1,4 +1,4 @@
-"""What one handler costs, in microseconds per command, excluding decoding and the loop.
+"""The cost of one handler, in microseconds per command, excluding decoding and the loop.
 
     python -m tests.bench.handlers [--keys 100000] [--rounds 300] [--repeat 3] [--works SET,ZADD]
 

@@ -1,4 +1,4 @@
-"""What one batch costs the core of a leader with two followers, in microseconds of CPU.
+"""The CPU cost of one batch in the core of a leader with two followers, in microseconds.
 
     python -m tests.bench.raft_core --batches 50000
 

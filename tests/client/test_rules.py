@@ -1,4 +1,4 @@
-"""What a client sends, to which node, and how it treats replies. No connection is involved."""
+"""A client's requests, choice of node and handling of replies. No connection is involved."""
 
 from __future__ import annotations
 

@@ -31,7 +31,7 @@ SIZES = (1, 1, 300, 5000, 40_000)  # of entries; the last is longer than a segme
 
 
 class Kept(NamedTuple):
-    """What the log must hold after a job: the terms and sizes of the entries after `base`."""
+    """The expected log after a job: the terms and sizes of the entries after `base`."""
 
     state: HardState
     base: int  # of the newest snapshot that replaced the log

@@ -1,4 +1,4 @@
-"""What goes into the ring and in which order, also if it is full or the log starts too late."""
+"""The records in the ring and their order, also if it is full or the log starts too late."""
 
 from __future__ import annotations
 

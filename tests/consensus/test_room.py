@@ -1,4 +1,4 @@
-"""What a node does when the disk runs low on space, and when it gives up."""
+"""A node reacts to low disk space, and gives up if the disk stays full."""
 
 from __future__ import annotations
 

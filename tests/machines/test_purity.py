@@ -1,4 +1,4 @@
-"""What the code of a write may and may not do, and the messages that explain it."""
+"""The rules for the code of a write, and the messages that explain them."""
 
 from __future__ import annotations
 

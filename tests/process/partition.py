@@ -40,7 +40,7 @@ T = TypeVar("T")
 
 
 class Fate(enum.Enum):
-    """What happens to bytes on a route."""
+    """The treatment of bytes on a route."""
 
     OPEN = "open"
     CUT = "cut"
