@@ -110,6 +110,11 @@ class Writer:
         """The errors that say which nodes lack a command."""
         return [error for error in self.errors.get(name, ()) if "was not executed: node" in error]
 
+    def wait_for(self, name: str, count: int) -> None:
+        """Wait until `name` has been acknowledged `count` more times."""
+        wanted = self.done[name] + count
+        eventually(lambda: self.done[name] >= wanted, what=lambda: f"{name}: {self.errors}")
+
     def stop(self) -> None:
         self.over.set()
         self.thread.join()
@@ -150,6 +155,7 @@ def test_a_program_is_upgraded_node_by_node_and_halfway_back(
         restart(second, programs["second"])
         assert "handler 'price' has changed since the log was written" in second.text()
         restart(first, programs["second"])
+        eventually(lambda: writer.refusals("price"), what=three.tails)
         with (
             third.client() as client,
             pytest.raises(redis.ResponseError, match=r"not executed: nodes? .*3"),
@@ -173,7 +179,6 @@ def test_a_program_is_upgraded_node_by_node_and_halfway_back(
         assert node.info()["raft_digests_differing"] == ""
     for name in ("add", "stamp"):  # the version that all nodes have kept working
         assert not writer.refusals(name)
-    assert writer.refusals("price")
 
 
 @pytest.mark.process
@@ -297,6 +302,7 @@ def test_the_released_version_is_upgraded_node_by_node_and_back(
         for env, level in ((TODAY, "1"), (released(), None)):
             for node in nodes:
                 swap(node, env)
+                writer.wait_for("set", len(nodes))  # each mix of versions takes writes
             assert {node.info().get("raft_level") for node in nodes} == {level}
     finally:
         writer.stop()
@@ -324,7 +330,7 @@ def test_a_member_of_another_version_than_the_leader_is_removed(
         eventually(lambda: made.leader() is nodes[leader], what=made.tails)
     writer = Writer([leaving], "incr sum")
     try:
-        eventually(lambda: writer.done["incr"] > 20, what=made.tails)
+        writer.wait_for("incr", 20)
         with staying.client() as client:
             assert client.execute_command("del_node", leaving.nid)
         eventually(lambda: leaving.info()["raft_role"] == "removed", what=made.tails)
@@ -369,4 +375,3 @@ def check_writes(nodes: list[Node], writer: Writer) -> None:
         assert value == wanted.get(kind, value), key
     total = int(one[keys.index("sum")])
     assert 0 <= total - writer.done["incr"] <= writer.unknown["incr"]
-    assert writer.done["set"] > 10
