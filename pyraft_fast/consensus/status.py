@@ -34,6 +34,7 @@ def status_of(
         "first": raft.log.first,
         "published": driver.publisher.published,
         "snapshot_index": 0 if driver.snapshot is None else driver.snapshot.index,
+        "vote_hold_ms": raft.lease.hold_ms(raft),
         "voters": [member.nid for member in membership.voters],
         "learners": [member.nid for member in membership.learners],
         "peers": _peers(driver, me, is_up),

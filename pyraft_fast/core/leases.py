@@ -104,6 +104,12 @@ class Lease:
         if (term, given_up) > self._promised:
             self._promised = (term, given_up)
 
+    def hold_ms(self, raft: State) -> int:
+        """How much longer a follower that has just started refuses to vote or to campaign."""
+        if raft.role is Role.LEADER:
+            return 0
+        return max(0, self.vote_hold - raft.ticks) * raft.config.tick_ms
+
     def forbids_vote(self, raft: State, message: Message) -> bool:
         """Whether a promise keeps this node from granting this PREVOTE or VOTE."""
         if raft.ticks < self.vote_hold:

@@ -403,6 +403,17 @@ def test_6_4_1_a_restarted_node_does_not_obey_a_transfer_at_first() -> None:
     assert is_candidate(raft)
 
 
+def test_the_hold_that_a_node_reports_ends_when_it_obeys_a_transfer() -> None:
+    raft = raft_of(term=1)
+    raft.lease.vote_hold = CONFIG.election_ticks_min
+    for left in range(CONFIG.election_ticks_min, -1, -1):
+        assert raft.lease.hold_ms(raft) == left * CONFIG.tick_ms
+        raft.step(heartbeat(1))
+        raft.step(message(MessageKind.TIMEOUT_NOW, "2", 1))
+        assert is_candidate(raft) == (left == 0)
+        tick(raft)
+
+
 def test_6_4_1_news_of_a_newer_term_do_not_end_the_promise() -> None:
     raft = raft_of(term=1)
     raft.step(heartbeat(1))

@@ -29,6 +29,8 @@ class Readiness:
         self._logged = shard.loop.time()
         self._reported: bool | None = None
         self._will_recheck = False
+        self._holds_vote = False  # see "a restarted node" in `core.leases`
+        self._awaits_vote = False
 
     def why_not(self) -> str:
         """Return why the node is not ready, or "" if it is."""
@@ -45,8 +47,11 @@ class Readiness:
             return "the node is checking that it is up to date"
         if shard.rows.router.is_joining:
             return "the node's group has not joined the cluster yet"
-        if (shard.host.nid, "learner") in ((m.nid, m.role) for m in shard.applier.members.members):
+        roles = [one.role for one in shard.applier.members.members if one.nid == shard.host.nid]
+        if "learner" in roles:
             return "the node has no vote yet"
+        if "voter" in roles and self._holds_vote:
+            return "the node has just started, and votes only after an election timeout"
         return "too many writes are queued" if shard.proposer.full else ""
 
     @property
@@ -104,7 +109,19 @@ class Readiness:
         self._target = max(status.get("commit", 0), status.get("leader_applied", 0))
         if shard.role.serving and shard.is_current and not self._is_confirmed:
             self._due, self._is_confirmed = self._target, True
+        self._await_vote(status.get("vote_hold_ms", 0))
         self.report()
+
+    def _await_vote(self, hold_ms: int) -> None:
+        """Ask again when the hold should be over, instead of waiting for the next second."""
+        self._holds_vote = hold_ms > 0
+        if self._holds_vote and self._is_confirmed and not self._awaits_vote:
+            self._awaits_vote = True
+            self._shard.loop.call_later(hold_ms / 1000, self._recheck_vote)
+
+    def _recheck_vote(self) -> None:
+        self._awaits_vote = False
+        self._shard.ask_status(self._take)
 
     def report(self) -> None:
         """Tell the other nodes if readiness has changed."""
