@@ -136,17 +136,21 @@ def test_synced_writes_bypass_the_page_cache(log: Log, tmp_path: Path) -> None:
 
 
 def test_the_kernel_need_not_note_the_exact_time_of_each_write(log: Log) -> None:
-    """Nothing reads the time, so writes within one clock tick can leave the inode unchanged."""
+    """Nothing reads the time, so writes within one clock tick can leave the inode unchanged.
+
+    Once the kernel has noted an exact time for any file, it gives all files at least that time.
+    Another process can therefore spoil an attempt, but a pen that reads the time spoils them all.
+    """
     until = time.monotonic() + 30
     while True:
         tick = time.clock_gettime_ns(CLOCK_REALTIME_COARSE)
         log.append_here(b"a")
         between_ns = time.time_ns()
         log.append_here(b"b")
-        if time.clock_gettime_ns(CLOCK_REALTIME_COARSE) == tick:
-            assert log.path.stat().st_mtime_ns < between_ns
+        is_one_tick = time.clock_gettime_ns(CLOCK_REALTIME_COARSE) == tick
+        if is_one_tick and log.path.stat().st_mtime_ns < between_ns:
             break
-        assert time.monotonic() < until, "no two writes in one tick"
+        assert time.monotonic() < until, "no two writes in one tick shared their time"
 
 
 def test_what_was_sent_is_waited_for(log: Log) -> None:

@@ -170,12 +170,13 @@ def test_passwords(tmp_path: Path) -> None:
 
 
 def test_who_waits_may_wait_for_longer_than_a_silence(scene: Scene) -> None:
-    client, other = scene.client(timeout=1, silence=0.2), scene.client()
+    timeout = 3  # long enough to reconnect after a stall of the machine
+    client, other = scene.client(timeout=timeout, silence=0.2), scene.client()
     assert client.command("BLPOP", "queue", 0.5) is None
     with ThreadPoolExecutor(1) as pool:
         answer = pool.submit(client.command, "BLPOP", "queue", 0)
         try:
-            until = time.monotonic() + 1.5
+            until = time.monotonic() + timeout + 0.5
             eventually(lambda: time.monotonic() > until)
             assert other.command("RPUSH", "queue", "a", "b") == 2
             assert answer.result(20) == ["queue", "a"]
@@ -191,7 +192,7 @@ def test_who_waits_gets_an_element_whose_answer_was_lost(scene: Scene) -> None:
     with ThreadPoolExecutor(1) as pool:
         answer = pool.submit(client.command, "BLPOP", "queue", 0)
         try:
-            eventually(lambda: service(scene.node).waits.count_parked())
+            eventually(lambda: scene.node.in_loop(service(scene.node).waits.count_parked))
             assert other.command("RPUSH", "queue", "only") == 1
             assert answer.result(20) == ["queue", "only"]
         finally:

@@ -298,9 +298,10 @@ def test_readers_wait_and_end_with_the_node(world: World) -> None:
         threading.Thread(target=follow),
         threading.Thread(target=lambda: seen.append(asyncio.run(follow_too()))),
     ]
-    for thread in threads:
-        thread.start()
+    # An engine runs one read at a time. `World.read` has no lock, so the readers start in turn.
+    threads[0].start()
     assert begun.wait(30)
+    threads[1].start()
     while len(world.feed._waiting) < 2:
         begun.wait(0.001)
     world("flags.set", "a")

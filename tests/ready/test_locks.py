@@ -25,6 +25,17 @@ def run(tmp_path: Path) -> Bench:
     return Bench(RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=[Locks]))
 
 
+async def until_parked(node: RaftNode, count: int) -> None:
+    """Wait until `count` callers are blocked. Only the serving loop may go through their list."""
+    waits = service(node).waits
+
+    async def look() -> None:
+        while waits.count_parked() != count:
+            await asyncio.sleep(0.001)
+
+    await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(look(), waits.loop))
+
+
 def test_a_lock_has_one_owner_and_a_higher_token_each_time(run: Bench) -> None:
     assert run("locks.take", "a", "ann") == 1
     assert run("locks.take", "a", "ann") == 1, "the same command once more"
@@ -89,8 +100,7 @@ def test_coroutines_have_it_in_the_order_of_their_coming(tmp_path: Path) -> None
             tasks = []
             for number in range(20):
                 tasks.append(asyncio.create_task(work(node, number)))
-                while service(node).waits.count_parked() < number + 1:
-                    await asyncio.sleep(0.001)
+                await until_parked(node, number + 1)
             before = node.index
         await asyncio.gather(*tasks)
         assert node.index - before <= 2 * 20 + 1, "who finds nothing writes nothing"
@@ -101,11 +111,12 @@ def test_coroutines_have_it_in_the_order_of_their_coming(tmp_path: Path) -> None
 
 
 def test_a_block_that_takes_longer_than_a_lease_goes_on_alone(tmp_path: Path) -> None:
-    with started(tmp_path, Locks) as node, Lock(node, "a", lease=0.3) as lock:
+    # The lease is renewed every 0.9 s, so it survives a stall of 1.8 s.
+    with started(tmp_path, Locks) as node, Lock(node, "a", lease=2.7) as lock:
         began = time.monotonic()
-        with pytest.raises(NotFree, match="not free within 1 s"), Lock(node, "a", 1, 1):
+        with pytest.raises(NotFree, match="not free within 3 s"), Lock(node, "a", 1, 3):
             pass
-        assert time.monotonic() - began >= 1
+        assert time.monotonic() - began >= 2.998  # the loop's timers count whole milliseconds
         assert lock.is_held
 
 
@@ -181,15 +192,15 @@ def test_clients_take_turns_with_the_program(tmp_path: Path) -> None:
 
     async def main(node: RaftNode, address: str) -> None:
         async with AsyncClient(address) as client:
+            hoping = asyncio.create_task(Lock(client, "a").__aenter__())
+            await until_parked(node, 1)
             with pytest.raises(asyncio.TimeoutError):
-                await asyncio.wait_for(Lock(client, "a").__aenter__(), 0.5)
-            while service(node).waits.count_parked():
-                await asyncio.sleep(0.01)
+                await asyncio.wait_for(hoping, 0.01)
+            await until_parked(node, 0)
             with Client(address) as other:
                 thread = threading.Thread(target=hold, args=[other, "thread"])
                 thread.start()
-                while service(node).waits.count_parked() != 1:
-                    await asyncio.sleep(0.01)
+                await until_parked(node, 1)
                 order.append("program")
                 await node[Locks].release("a", "program")
                 await asyncio.to_thread(thread.join)

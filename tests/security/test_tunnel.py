@@ -63,6 +63,8 @@ class World:
         self.lobby: Lobby
         self.server: asyncio.Server
         self.port = 0
+        self.accepted = 0
+        self.writers: list[asyncio.StreamWriter] = []
 
     async def serve(self, guests_max: int = 4, seconds: float = WAIT_SECONDS) -> None:
         loop = asyncio.get_running_loop()
@@ -70,6 +72,7 @@ class World:
         room = make_room()
 
         def made() -> Tunnel:
+            self.accepted += 1
             return Tunnel(
                 self.echo, self.context, room,
                 is_server=True, lobby=self.lobby, failed=self.failures.append,
@@ -79,7 +82,17 @@ class World:
         self.port = self.server.sockets[0].getsockname()[1]
 
     async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        return await asyncio.open_connection("127.0.0.1", self.port, ssl=self.authority.context())
+        context = self.authority.context()
+        reader, writer = await asyncio.open_connection("127.0.0.1", self.port, ssl=context)
+        self.writers.append(writer)
+        return reader, writer
+
+    async def closed(self) -> None:
+        """Wait until both ends of all connections are closed. An open one would cause a warning."""
+        for writer in self.writers:
+            with contextlib.suppress(OSError):
+                await writer.wait_closed()
+        await until(lambda: len(self.failures) + len(self.echo.ends) == self.accepted)
 
 
 Runs = Callable[[World, Coroutine[Any, Any, None]], None]
@@ -93,6 +106,7 @@ def runs(request: pytest.FixtureRequest) -> Any:
         async def whole() -> None:
             try:
                 await asyncio.wait_for(work, WAIT_SECONDS)
+                await asyncio.wait_for(world.closed(), WAIT_SECONDS)
             finally:
                 world.server.close()
                 await asyncio.sleep(0.01)  # for transports to close
@@ -155,6 +169,9 @@ def test_silent_strangers_have_to_go_and_others_get_in(runs: Runs, tmp_path: Pat
         strangers = [await asyncio.open_connection("127.0.0.1", world.port) for _ in range(10)]
         await until(lambda: len(world.failures) >= 6)
         assert len(world.lobby) <= 4
+        # Only the strangers get the short limit: a stall must not end the real client's handshake.
+        await until(lambda: len(world.failures) + len(world.lobby) == 10)
+        world.lobby._seconds = WAIT_SECONDS
         _, writer = await world.connect()
         writer.write(b"x")
         await until(lambda: world.echo.heard == 1)

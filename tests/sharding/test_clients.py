@@ -198,6 +198,9 @@ def test_our_clients_follow_slots(two):
 def test_a_move_into_a_full_cache_fails_instead_of_emptying_it(two):
     source, slot = two.owner("big"), slot_of("big")
     two.ask(source, "SET", "big", 1)
+    # Without this value, a garbage collection could free enough to make room for the move.
+    cached = next(key for key in "abcd" if two.owner(key) != source)
+    two.ask(1 - source, "SETRANGE", f"{{{cached}}}large", 40_000_000, "x")
     limit = int(int(two[1 - source].info("memory")["used_memory"]) * 1.07)
     two.ask(1 - source, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", limit)
     try:
@@ -206,6 +209,7 @@ def test_a_move_into_a_full_cache_fails_instead_of_emptying_it(two):
     finally:
         two.ask(1 - source, "CONFIG", "SET", "maxmemory", 0)
     assert two.ask(source, "GET", "big") == "1"
+    assert two.ask(1 - source, "DEL", f"{{{cached}}}large") == 1
 
 
 def test_backup_restore_and_import(two, tmp_path):

@@ -44,6 +44,11 @@ def free_ports(count):
             return first
 
 
+def metrics(port):
+    with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics") as page:
+        return page.read().decode()
+
+
 @pytest.fixture
 def secret(tmp_path):
     (tmp_path / "secret").write_text("0123456789abcdef")
@@ -63,8 +68,8 @@ def test_groups_flag_divides_an_existing_cluster(tmp_path):
         eventually(lambda: len(ask(node, "CLUSTER", "SLOTS")) == 2, what=node.text)
         with redis.RedisCluster(node.host, node.port + 2, decode_responses=True) as client:
             assert client.mget_nonatomic(KEYS) == KEYS
-        with urllib.request.urlopen(f"http://127.0.0.1:{http + 2}/metrics") as page:
-            assert 'pyraft_group_slots{group="1"} 8192' in page.read().decode()
+        # If the serving loop stalls, the page shows the last facts that it got.
+        eventually(lambda: 'pyraft_group_slots{group="1"} 8192' in metrics(http + 2))
         backup = tmp_path / "backup"
         assert tool("backup", node.addr, backup).returncode == 0
         children = children_of(node.pid)

@@ -229,6 +229,8 @@ def test_options_and_errors_are_those_of_redis(ours: FakeNode, redis_client: Any
             expected: Any = plain(theirs(*command))
         except Exception as error:  # its class adds no information
             expected = str(error)
+        if command[0] == "ttl":
+            expected = pytest.approx(expected, abs=10)  # Redis' clock runs, and ours stands still
         reply = shown(ours.ask(*command))
         reply = text(reply) if isinstance(reply, bytes) else reply
         if isinstance(reply, str) and reply.startswith("-"):

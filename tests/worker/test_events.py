@@ -52,12 +52,19 @@ class Telling(FakeNode):
             return error
 
 
+def listen(pubsub: Any) -> None:
+    """Subscribe, and await both confirmations: a PUBLISH on another connection could overtake."""
+    pubsub.psubscribe("__key*")
+    pubsub.subscribe("end")
+    assert [pubsub.parse_response()[0] for _ in range(2)] == [b"psubscribe", b"subscribe"]
+
+
 def heard_of(pubsub: Any, client: Any) -> list[list[str]]:
     """All messages from redis-server so far."""
     client.publish("end", "")
     heard = []
     while True:
-        message = pubsub.get_message(timeout=5) or {"channel": b""}  # a confirmation
+        message = pubsub.get_message(timeout=5) or {"channel": b""}  # nothing yet
         if message["channel"] == b"end":
             return heard
         if message["channel"]:
@@ -75,9 +82,7 @@ def test_same_messages_as_redis(redis_client: Any, family: Any) -> None:
     redis_client.config_set("notify-keyspace-events", "AnKE")
     history: list[Command] = []
     with redis_client.pubsub(ignore_subscribe_messages=True) as pubsub:
-        pubsub.psubscribe("__key*")
-        pubsub.subscribe("end")
-        heard_of(pubsub, redis_client)
+        listen(pubsub)
         for turn in range(300):
             deal = family or dealer.dice.choice([*FAMILIES, *MORE, popping])
             if dealer.dice.random() < 0.06:
@@ -121,9 +126,7 @@ def test_same_messages_as_redis_of_streams_and_databases(redis_client: Any, comm
     redis_client.flushall()
     redis_client.config_set("notify-keyspace-events", "AnKE")
     with redis_client.pubsub(ignore_subscribe_messages=True) as pubsub:
-        pubsub.psubscribe("__key*")
-        pubsub.subscribe("end")
-        heard_of(pubsub, redis_client)
+        listen(pubsub)
         for command in commands.split(";"):
             answer = of_redis(redis_client, command.split())
             assert (type(answer) is tuple) == isinstance(node.ask(*command.split()), RaftException)
