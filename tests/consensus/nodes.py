@@ -10,6 +10,7 @@ from tests.consensus.fake_serving import FakeServing, leader_of, until
 
 Make = Callable[..., FakeServing]
 NAMES = ("n1", "n2", "n3")
+PATIENT = {"election_ms": (1500, 2500)}  # so that a stall does not change the leader
 
 
 def make_cluster(make: Make, **settings: object) -> list[FakeServing]:

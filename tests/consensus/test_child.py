@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import random
 import shutil
@@ -14,7 +15,7 @@ import pytest
 from pyraft_fast.link import pipe
 from pyraft_fast.storage import names
 from tests.consensus.fake_serving import FakeServing, leader_of, until
-from tests.consensus.nodes import NAMES, Make, address, ask, make_cluster, put, voters
+from tests.consensus.nodes import NAMES, PATIENT, Make, address, ask, make_cluster, put, voters
 from tests.process.cluster import Node
 from tests.process.shim import Knob, Shim
 
@@ -45,7 +46,11 @@ def test_every_thread_of_it_wakes_without_pushing_aside_what_runs(one: FakeServi
     assert one.child is not None
     threads = [int(name) for name in os.listdir(f"/proc/{one.child.pid}/task")]
     assert len(threads) > 1
-    assert {os.sched_getscheduler(thread) for thread in threads} == {os.SCHED_BATCH}
+    policies = set()
+    for thread in threads:
+        with contextlib.suppress(ProcessLookupError):  # the thread that prepares a segment ends
+            policies.add(os.sched_getscheduler(thread))
+    assert policies == {os.SCHED_BATCH}
 
 
 def test_a_read_gets_an_index_that_covers_the_writes_before_it(one: FakeServing) -> None:
@@ -264,7 +269,7 @@ def test_three_nodes_found_one_cluster_and_agree(make: Make) -> None:
 
 
 def test_reads_work_on_every_node(make: Make) -> None:
-    nodes = make_cluster(make)
+    nodes = make_cluster(make, **PATIENT)
     put(nodes[0], "x", nodes)
     index = nodes[0].applied
     for node in nodes:
@@ -276,6 +281,7 @@ def test_reads_work_on_every_node(make: Make) -> None:
 def test_the_leader_killed_others_elect_and_it_comes_back(make: Make) -> None:
     nodes = make_cluster(make)
     put(nodes[0], "before", nodes)
+    until(lambda: leader_of(nodes), *nodes)
     old = leader_of(nodes)
     assert old is not None
     old.kill()
@@ -304,8 +310,14 @@ def test_batches_under_way_survive_the_leader(make: Make) -> None:
     assert follower.pending == {}
 
 
+def await_votes(nodes: list[FakeServing]) -> None:
+    """Wait until all nodes may vote. A handover fails for an election timeout after their start."""
+    until(lambda: not any(ask(n, nodes, pipe.Status).value["vote_hold_ms"] for n in nodes), *nodes)
+
+
 def test_shutdown_of_the_leader_hands_over(make: Make) -> None:
-    nodes = make_cluster(make)
+    nodes = make_cluster(make, **PATIENT)
+    await_votes(nodes)
     old = leader_of(nodes)
     assert old is not None
     term = old.role.term
@@ -321,7 +333,8 @@ def test_shutdown_of_the_leader_hands_over(make: Make) -> None:
 
 
 def test_a_transfer_asked_of_a_follower(make: Make) -> None:
-    nodes = make_cluster(make)
+    nodes = make_cluster(make, **PATIENT)
+    await_votes(nodes)
     follower = next(n for n in nodes if n is not leader_of(nodes))
     answer = ask(follower, nodes, pipe.Transfer, follower.nid)
     assert answer.error_code == "", answer
@@ -329,7 +342,7 @@ def test_a_transfer_asked_of_a_follower(make: Make) -> None:
 
 
 def test_a_member_is_removed_and_told_so(make: Make) -> None:
-    nodes = make_cluster(make)
+    nodes = make_cluster(make, **PATIENT)
     leader = leader_of(nodes)
     assert leader is not None
     gone = next(n for n in nodes if n is not leader)

@@ -83,7 +83,14 @@ async def until(condition: Callable[[], object]) -> None:
         await asyncio.sleep(0.001)
 
 
-def test_what_waits_behind_a_sync_becomes_one_group() -> None:
+@pytest.fixture
+def no_timers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep a stall from adding a seal or a periodic sync to the work that a test counts."""
+    monkeypatch.setattr(diskwork, "REST_SECONDS", 600.0)
+    monkeypatch.setattr(diskwork, "SYNC_SECONDS", 600.0)
+
+
+def test_what_waits_behind_a_sync_becomes_one_group(no_timers: None) -> None:
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
         wal.gate.clear()
         disk.submit(write(1, b"1", done=lambda: heard.append(1)))
@@ -104,7 +111,7 @@ def test_what_waits_behind_a_sync_becomes_one_group() -> None:
     ]
 
 
-def test_a_replaced_tail_is_written_apart_and_calls_stand_between() -> None:
+def test_a_replaced_tail_is_written_apart_and_calls_stand_between(no_timers: None) -> None:
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
         wal.gate.clear()
         disk.submit(write(1, b"1", done=lambda: heard.append("a")))
@@ -295,7 +302,7 @@ class TimedPen:
 
 @pytest.mark.parametrize("fsync", [ALWAYS, EVERYSEC, NEVER])
 def test_the_loop_writes_while_the_disk_is_quick(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fsync: str
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fsync: str, no_timers: None
 ) -> None:
     """The pen takes the first writes, large ones, and all writes for a while after a slow one."""
     monkeypatch.setattr(diskwork, "Pen", TimedPen)

@@ -332,6 +332,7 @@ def test_a_link_that_fails_as_it_is_sent_to_has_a_turn_of_its_own(tmp_path: Path
             accept(raft, nid, raft.log.last)
         await driver_.changed()
         driver_._timer.cancel()  # so that no tick causes a turn
+        driver_._ticks.sleep(1)  # a turn would restart a timer that is skipping ticks
         bench.links.send.side_effect = lambda nid, _: nid != "2"
         turns = pump.call_count
         bench.propose(1, 1)

@@ -12,7 +12,7 @@ from pyraft_fast.address import Address
 from pyraft_fast.consensus import announcing, outgoing, outlet
 from pyraft_fast.consensus.dialing import Unreachable, ask, look_up
 from pyraft_fast.consensus.frames import FrameType
-from pyraft_fast.consensus.identity import Hello
+from pyraft_fast.consensus.identity import Hello, Identity
 from pyraft_fast.consensus.joining import Found, Join
 from pyraft_fast.errors import MembershipError, StartError, TryAgain
 from tests.consensus.hosts import WAIT_SECONDS, Host, make_joiner, port_pair, run_with, until
@@ -136,6 +136,13 @@ def test_what_was_sent_arrives_though_the_link_is_given_up() -> None:
 
 def test_bytes_of_a_long_frame_are_told_before_it_is_whole() -> None:
     one, two = Host("n1"), Host("n2")
+    whole: list[int] = []  # how many frames had arrived when each part was told
+
+    def peer_part(caller: Identity) -> None:
+        two.parts.append(caller)
+        whole.append(len(two.frames))
+
+    two.peer_part = peer_part  # type: ignore[method-assign]
 
     async def test() -> None:
         one.links.follow([two.target])
@@ -145,7 +152,7 @@ def test_bytes_of_a_long_frame_are_told_before_it_is_whole() -> None:
         assert two.parts == []
         assert one.links.send("n2", message(2, bytes(1 << 23)))
         await until(lambda: two.parts)
-        assert len(two.frames) == 1
+        assert whole[0] == 1
         assert two.parts[0] == one.identity
         await until(lambda: len(two.frames) == 2)
 

@@ -63,7 +63,7 @@ class Pair:
         self.pool = ThreadPoolExecutor(1)
         self.is_up = True
         self.is_losing = False
-        self.is_mute = False  # the receiver's own link, which carries its answers, is down
+        self.mute_after = 1_000_000  # answers; then the receiver's own link is down
         self.cut_after = -1
         self.answers_max = 1_000_000  # answers beyond this many are held
         self.held: list[bytes] = []
@@ -136,7 +136,7 @@ class Pair:
 
     def _to_sender(self, nid: str, parts: Sequence[bytes]) -> bool:
         self.answers += 1
-        if self.is_up and not self.is_mute:
+        if self.is_up and self.answers <= self.mute_after:
             asyncio.get_running_loop().call_soon(self._acknowledge, b"".join(parts))
         return self.is_up
 
@@ -298,16 +298,15 @@ def test_answers_that_were_lost_with_the_receivers_link_are_given_again(
     """The sender's link stayed up, so it does not offer again, and would wait for ten seconds."""
 
     async def test(pair: Pair, file: SnapshotFile) -> None:
-        pair.is_mute = answers == 0
+        pair.mute_after = answers
         pair.sender.start("2", file)
-        await until(lambda: pair.answers > answers)
-        pair.is_mute = True
+        await until(lambda: pair.answers > answers and len(pair.states) == answers)
         if answers:  # a window is then in flight, and its answers are lost
             window = CHUNKS_IN_FLIGHT_MAX * CHUNK
             await until(lambda: sum(pair.sent[-1]) == pair.states[-1][1] + window)
             await until(lambda: pair.answers == pair.offers + len(pair.sent))
         assert not pair.ends
-        pair.is_mute = False
+        pair.mute_after = 1_000_000
         pair.receiver.link_up("3")
         pair.receiver.link_up("1")
         await until(lambda: pair.ends)

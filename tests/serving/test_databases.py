@@ -127,7 +127,7 @@ def test_who_waits_gets_what_comes_in_its_database(tmp_path: Path) -> None:
         for database, client in enumerate(clients[:3]):
             client.ask(f"SELECT {database}")
             client.line.send_command("BLPOP", "q", 10)
-        eventually(lambda: service(node).waits.count_parked() == 3)
+        eventually(lambda: node.in_loop(service(node).waits.count_parked) == 3)
         other = clients[3]
         for line in ("SELECT 1", "RPUSH q one", "SELECT 2", "SELECT 3", "RPUSH q two"):
             other.ask(line)
@@ -148,7 +148,7 @@ def test_keys_end_in_all_databases(tmp_path: Path) -> None:
             client.ask("SET k v PX 50")
             client.ask("SET stays v")
         log.time_ms += 51
-        eventually(lambda: node.store.databases.count_keys() == 3)
+        eventually(lambda: node.in_loop(node.store.databases.count_keys) == 3)
         assert node.store.removed == 3
 
 

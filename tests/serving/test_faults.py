@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -21,11 +23,13 @@ NO_LEADER = RoleFact("follower", 1, "", "", False)
 LEADER = RoleFact("leader", 2, "1", "127.0.0.1:1", True)
 
 
-@pytest.fixture
-def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make commands time out after 0.2 s."""
-    for module in (propose, reads):
-        monkeypatch.setattr(module, "ANSWER_SECONDS", 0.2)
+@contextmanager
+def impatient() -> Iterator[None]:
+    """Make commands time out after 0.2 s. Those that must succeed belong outside the block."""
+    with pytest.MonkeyPatch.context() as patch:
+        for module in (propose, reads):
+            patch.setattr(module, "ANSWER_SECONDS", 0.2)
+        yield
 
 
 def test_duplicated_and_delayed_batches_take_effect_once(tmp_path: Path) -> None:
@@ -74,33 +78,32 @@ def test_resend_repeats_what_is_not_applied(tmp_path: Path) -> None:
         assert [client.reply(), client.reply()] == ["OK", "1"]
 
 
-def test_without_a_leader_commands_wait_then_surely_did_not_happen(
-    tmp_path: Path, impatient: None
-) -> None:
+def test_without_a_leader_commands_wait_then_surely_did_not_happen(tmp_path: Path) -> None:
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         node.in_loop(lambda: node.consensus().events.role(NO_LEADER))
-        replies = client.ask("SET k 1", "GET k", "PING")
+        with impatient():
+            replies = client.ask("SET k 1", "GET k", "PING")
         assert replies[0].startswith("-CLUSTERDOWN")
         assert replies[1].startswith("-TRYAGAIN")
         assert replies[2] == "PONG"
-        assert client.ask("GET k").startswith("-CLUSTERDOWN")
+        with impatient():
+            assert client.ask("GET k").startswith("-CLUSTERDOWN")
         assert log.proposals == []
         client.send("SET k 2", "GET k")
         node.in_loop(lambda: node.consensus().events.role(log.role))
         assert [client.reply(), client.reply()] == ["OK", "2"]
-        with pytest.raises(ClusterDown):
+        with impatient(), pytest.raises(ClusterDown):
             node.in_loop(lambda: node.consensus().events.role(NO_LEADER))
             node.engine.submit(["SET", "k", "3"]).get(5)
 
 
-def test_an_unanswered_write_is_uncertain_and_may_still_happen(
-    tmp_path: Path, impatient: None
-) -> None:
+def test_an_unanswered_write_is_uncertain_and_may_still_happen(tmp_path: Path) -> None:
     log = FakeLog()
     log.commit = False
     with running(tmp_path, log) as node, node.client() as client:
-        replies = client.ask("SET k 1", "GET k")
+        with impatient():
+            replies = client.ask("SET k 1", "GET k")
         assert replies[0].startswith("-UNCERTAIN")
         assert replies[1].startswith("-TRYAGAIN")
         node.in_loop(log.commit_kept)
@@ -108,13 +111,14 @@ def test_an_unanswered_write_is_uncertain_and_may_still_happen(
         assert client.ask("GET k", "SET k 2", "GET k") == ["1", "OK", "2"]
 
 
-def test_a_read_that_nobody_confirms_is_refused_in_time(tmp_path: Path, impatient: None) -> None:
+def test_a_read_that_nobody_confirms_is_refused_in_time(tmp_path: Path) -> None:
     log = FakeLog()
     log.answer_reads = False
     with running(tmp_path, log) as node, node.client() as client:
-        assert client.ask("GET k").startswith("-CLUSTERDOWN")
-        with pytest.raises(ClusterDown):
-            node.engine.submit(["GET", "k"]).get(5)
+        with impatient():
+            assert client.ask("GET k").startswith("-CLUSTERDOWN")
+            with pytest.raises(ClusterDown):
+                node.engine.submit(["GET", "k"]).get(5)
         log.answer_reads = True
         assert client.ask("GET k") is None
 

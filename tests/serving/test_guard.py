@@ -44,6 +44,16 @@ def twin(node: FakeNode, wrong: bool = False) -> Report:
     return Report(ALL, track.index, track.sampled, other, pairs)
 
 
+@pytest.fixture
+def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make a diverged node wait for its peers' answers until the test calls `end_wait`."""
+    monkeypatch.setattr("pyraft_fast.serving.divergence.guard.HALT_SECONDS", 600.0)
+
+
+def end_wait(node: FakeNode) -> None:
+    node.in_loop(service(node).shard.guard._stop)
+
+
 def test_in_mode_all_an_answer_waits_for_the_majority(tmp_path: Path) -> None:
     log = FakeLog()
     of_three(log)
@@ -77,7 +87,7 @@ def test_alone_nothing_waits(tmp_path: Path, mode: str) -> None:
         assert not node.log.notes
 
 
-def test_a_node_in_the_minority_answers_nothing_and_fails(tmp_path: Path) -> None:
+def test_a_node_in_the_minority_answers_nothing_and_fails(tmp_path: Path, patient: None) -> None:
     log = FakeLog()
     of_three(log)
     with running(tmp_path, log, digests="all") as node, node.client() as client:
@@ -92,7 +102,7 @@ def test_a_node_in_the_minority_answers_nothing_and_fails(tmp_path: Path) -> Non
         assert asked == [Ask(index, index)] * 2
         details = service(node).shard.guard.track.details(index)
         hear(node, "3", Answer(index, index, [], [*details.digests[:-1], 5]))
-        eventually(lambda: node.failures)
+        end_wait(node)
         ((text, status),) = node.failures
         name, place = details.names[-1], len(details.names)
         assert status == EXIT_DIVERGED
@@ -115,7 +125,7 @@ def test_without_an_answer_all_handlers_of_the_entry_are_named(tmp_path: Path) -
         assert "one of its handlers 'lpush', 'set' had a different result" in node.failures[0][0]
 
 
-def test_an_inexact_difference_is_narrowed_down(tmp_path: Path) -> None:
+def test_an_inexact_difference_is_narrowed_down(tmp_path: Path, patient: None) -> None:
     log = FakeLog()
     of_three(log)
     with running(tmp_path, log, digests="all") as node:
@@ -130,7 +140,7 @@ def test_an_inexact_difference_is_narrowed_down(tmp_path: Path) -> None:
         theirs = [(index, digest if index < 4 else 5) for index, digest in known]
         hear(node, "2", Answer(1, 6, theirs, []))
         hear(node, "2", Answer(4, 4, [], [7]))
-        eventually(lambda: node.failures)
+        end_wait(node)
         assert "since entry 4: handler 'set' (command 1 of" in node.failures[0][0]
 
 

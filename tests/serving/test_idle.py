@@ -28,7 +28,8 @@ IDLE = {
     "GETDEL none": None, "DEL none nor this": 0, "UNLINK none": 0,
     "SET k 2 NX": None, "SET k 2 px 100000 nx": None,
 }  # fmt: skip
-MADE = ("SADD s a b c", "RPUSH l 1", "ZADD z 1 m", "HSET h f 1", "SET k 1", "SET due 1 PX 5")
+# The deadline is far off, since a leader adds an entry of its own when a key is due.
+MADE = ("SADD s a b c", "RPUSH l 1", "ZADD z 1 m", "HSET h f 1", "SET k 1", "SET due 1 EX 600")
 BUSY = {
     "SADD s a z": 1, "SREM s a": 1, "SPOP one": "m", "LPOP l": "1", "ZREM z m": 1,
     "HSETNX h g 1": 1, "HDEL h f": 1, "SETNX none 1": 1, "GETDEL k": "1", "DEL none s": 1,
@@ -132,11 +133,11 @@ def test_who_writes_and_leaves_meant_it(tmp_path: Path) -> None:
 def test_what_a_node_that_stops_takes_for_idle_is_answered(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for module in (propose, reads):
-        monkeypatch.setattr(module, "ANSWER_SECONDS", 0.2)
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SADD s a")
+        for module in (propose, reads):
+            monkeypatch.setattr(module, "ANSWER_SECONDS", 0.2)
         look_again(node)
         log.answer_reads = False
         client.send("SADD s b", "GET k", "SADD s c")

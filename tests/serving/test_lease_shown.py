@@ -51,7 +51,7 @@ def test_no_lease_shows_without_a_leader_or_while_it_changes(tmp_path: Path) -> 
         show_lease(node, clock, len(log.records), 100)
         node.in_loop(lambda: node.consensus().events.role(NO_LEADER))
         client.send("GET k")
-        eventually(lambda: gate(node).lease.open.origins)
+        eventually(lambda: not gate(node).idle)
         node.in_loop(lambda: setattr(log, "lease", None))
         node.in_loop(lambda: node.consensus().events.role(LEADER))
         assert client.reply() == "1"

@@ -198,8 +198,8 @@ def test_the_log_never_forgets_what_no_snapshot_holds(
     log = FakeLog()
     monkeypatch.setattr(snapshot, "SNAPSHOT_ENTRIES_MAX", 20)
     with running(tmp_path, log) as node, node.client() as client:
-        eventually(lambda: client.ask("INCR n") and len(log.snapshots) == 2)
-        first, second = (index for _, index, _ in log.snapshots)
+        eventually(lambda: client.ask("INCR n") and len(log.snapshots) >= 2)
+        first, second = (index for _, index, _ in log.snapshots[:2])
         assert first == 20 and second >= 40
 
 
@@ -401,9 +401,9 @@ def test_stopping_answers_everybody(tmp_path: Path) -> None:
     log.commit = False
     with running(tmp_path, log) as node, node.client() as client:
         client.send("SET k 1", "GET k")
+        eventually(lambda: log.kept)
         future = node.engine.submit(["SET", "k", "2"])
-        while len(log.kept) < 1:
-            node.in_loop(lambda: None)
+        eventually(lambda: len(log.kept) == 2)
         node.engine.stop()
         assert client.reply().startswith("-UNCERTAIN")
         assert client.reply().startswith("-TRYAGAIN")

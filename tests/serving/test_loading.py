@@ -126,7 +126,7 @@ def test_what_was_in_a_snapshot_is_not_counted_off_what_came_behind_another_one(
         node.in_loop(come)
         eventually(lambda: node.log.snapshots)
         eventually(lambda: node.engine.applied_index == INDEX + 3)
-        assert service(node).shard.applier.commands == 3
+        assert node.in_loop(lambda: service(node).shard.applier.commands) == 3
 
 
 def test_a_node_that_fails_while_it_loads_serves_nothing_when_it_has(

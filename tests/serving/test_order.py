@@ -105,6 +105,7 @@ def test_small_answers_of_writes_keep_nobody_waiting(tmp_path: Path) -> None:
         node.in_loop(lambda: node.data.update(q=RedisList(map(str, range(5000)))))
         words = ["LPOP q", "LPOP q 2", "SET k v GET", "GETSET k v", "LPOP q x"] * 500
         client.send(*words)
+        eventually(lambda: service(node).front.clients)
         (one,) = service(node).front.clients.values()
         eventually(lambda: one.waiting == len(words))
         node.in_loop(log.commit_kept)
@@ -122,7 +123,7 @@ def test_stopping_swaps_no_answers(tmp_path: Path) -> None:
         eventually(lambda: log.kept)
         node.in_loop(lambda: node.consensus().events.role(NO_LEADER))
         client.send("SET unsent 2", "GET sent")
-        eventually(lambda: node.in_loop(lambda: service(node).shard.proposer.open.ops))
+        eventually(lambda: service(node).front.stats.commands == 3)
 
         def commit() -> None:
             log.commit_kept()
@@ -148,9 +149,7 @@ def test_a_read_behind_a_younger_write_is_answered(
     with running(tmp_path, log) as node, node.client() as older, node.client() as client:
         node.in_loop(lambda: node.consensus().events.role(NO_LEADER))
         older.send("GET k")
-        eventually(
-            lambda: node.in_loop(lambda: service(node).shard.read_queue.linearizable.open.origins)
-        )
+        eventually(lambda: service(node).front.stats.commands == 1)
         time.sleep(0.1)
         client.send("SET k 1")
         eventually(
@@ -337,7 +336,10 @@ def test_a_callback_that_exits_stops_the_node_in_order(tmp_path: Path) -> None:
             raise SystemExit(3)
 
         child = node.consensus()
-        node.engine.submit(("incr", "n")).add_done_callback(leave)
+        # From this thread, the future might be done already, and `leave` would then run here.
+        service(node).loop.call_soon_threadsafe(
+            lambda: node.engine.submit(("incr", "n")).add_done_callback(leave)
+        )
         eventually(lambda: node.failures)
         assert [status for _, status in node.failures] == [1]
         node.engine.stop()

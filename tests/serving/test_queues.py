@@ -22,7 +22,7 @@ def test_an_element_costs_no_look_at_all_who_wait_for_it(
         clients = [node.client() for _ in range(CLIENTS)]
         for number, waiter in enumerate(clients):
             waiter.send("BLPOP queue other 0")
-            eventually(lambda number=number: service(node).waits.count_parked() == number + 1)
+            eventually(lambda n=number: node.in_loop(service(node).waits.count_parked) == n + 1)
         client.ask("GET settled")
         looks.clear()
         client.ask("RPUSH queue a b")

@@ -364,8 +364,6 @@ def test_a_round_that_was_given_up_makes_nothing_fresh(
 def test_without_a_leader_reads_go_on_for_their_age_and_are_refused_then(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for module in (propose, reads):
-        monkeypatch.setattr(module, "ANSWER_SECONDS", 0.1)
     log = FakeLog()
     with running(tmp_path, log, reads="max-age:500") as node, node.client() as client:
         clock = Clock(node)
@@ -377,7 +375,10 @@ def test_without_a_leader_reads_go_on_for_their_age_and_are_refused_then(
         clock.pass_ms(500)
         assert client.ask("GET k") == "1"
         clock.pass_ms(1)
-        assert client.ask("GET k").startswith("-CLUSTERDOWN")
+        with monkeypatch.context() as patch:  # only for the read that is meant to time out
+            for module in (propose, reads):
+                patch.setattr(module, "ANSWER_SECONDS", 0.1)
+            assert client.ask("GET k").startswith("-CLUSTERDOWN")
         log.role = LEADER
         node.in_loop(lambda: node.consensus().events.role(LEADER))
         assert client.ask("GET k") == "1"
@@ -446,14 +447,14 @@ def test_a_clock_ahead_of_the_data_hides_no_key(tmp_path: Path) -> None:
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client, node.client() as local:
         consistency(local, "local")
-        client.ask("SET k 1 PX 100")
+        client.ask("SET k 1 EX 100")  # far off, or the leader would add an entry to expire it
         log.answer_reads = False
         log.reads.clear()
         client.send("GET k")
         eventually(lambda: log.reads)
-        answer_read(node, 0, 2, log.time_ms + 200)  # after an entry that has not arrived
+        answer_read(node, 0, 2, log.time_ms + 200_000)  # after an entry that has not arrived
         assert local.ask("GET k") == "1"
-        log.time_ms += 50
+        log.time_ms += 50_000
         node.in_loop(lambda: log.append_commands(["persist", "k"]))
         node.in_loop(node.consensus().pump)
         assert client.reply() == "1"

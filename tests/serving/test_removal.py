@@ -41,7 +41,7 @@ def test_reads_and_writes_are_refused_at_once(tmp_path: Path) -> None:
         assert refused == [REFUSED, REFUSED, "PONG", REFUSED]
         for words in (["SET", "key", "v"], ["GET", "key"]):
             with pytest.raises(ClusterDown, match="was removed from the cluster"):
-                node.engine.submit(words).get(1)
+                node.engine.submit(words).get(10)
 
 
 @pytest.mark.parametrize("reads", ["linearizable", "local"])

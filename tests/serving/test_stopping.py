@@ -88,7 +88,7 @@ def test_what_nobody_can_be_sent_is_refused_at_once(tmp_path: Path) -> None:
         client.ask("PING")
         node.in_loop(lambda: node.consensus().events.role(NO_LEADER))
         client.send("SET k 1", "GET k")
-        eventually(lambda: node.in_loop(lambda: service(node).shard.proposer.open.ops))
+        eventually(lambda: not service(node).shard.proposer.idle)
         began = time.monotonic()
         node.engine.stop()
         assert time.monotonic() - began < propose.ANSWER_SECONDS, "nobody waits for an answer"
@@ -117,13 +117,30 @@ def test_a_stop_ends_though_nothing_is_answered(
 def test_when_all_stop_each_waits_for_the_last_writes_of_the_others(tmp_path: Path) -> None:
     log = FakeLog()
     with running(tmp_path, log) as node:
+        loop, fake = service(node).loop, node.consensus()
+        written: list[float] = []
+        left: list[float] = []
+        pass_on = fake.request
+
+        def note(request_id: int, request: Any) -> None:
+            if request.name == "leave":
+                left.append(loop.time())
+            pass_on(request_id, request)
+
+        def write() -> None:
+            """Another node's clients are served for a while longer."""
+            if not left and len(written) < 20:
+                written.append(loop.time())
+                log.append_commands(["incr", "n"])
+                fake.pump()
+                service(node).shard.drain()
+                loop.call_later(QUIET_SECONDS / 10, write)
+
+        fake.request = note  # type: ignore[method-assign]
         node.engine.stop_with_all()
-        thread = stopping(node)
-        until = time.monotonic() + 2 * QUIET_SECONDS
-        while time.monotonic() < until:  # another node's clients are still being served
-            node.in_loop(lambda: (log.append_commands(["incr", "n"]), node.consensus().pump()))
-            time.sleep(QUIET_SECONDS / 10)
-        assert asked(log) == []
-        thread.join(10)
+        node.in_loop(write)
+        node.engine.stop(30)
+        # A stall between two writes is a quiet time too, so count from the last one that was made.
+        assert left[0] - written[-1] >= QUIET_SECONDS
         assert [(request.name, request.fields) for request in log.requests] == [("leave", (False,))]
         assert int(node.data["n"]) == len(log.records)

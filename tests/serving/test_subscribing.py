@@ -251,7 +251,7 @@ def test_scripts_publish_and_learn_nothing_that_differs_between_nodes(tmp_path: 
 
 def test_clients_that_listen_are_shown_and_may_be_silent(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
-        client.ask("CONFIG SET timeout 1")
+        client.ask("CONFIG SET timeout 50")
         with listening(node, "SUBSCRIBE a", "SUBSCRIBE b", "PSUBSCRIBE *") as ear:
             shown = client.ask("CLIENT LIST TYPE pubsub")
             assert " flags=P " in shown
@@ -267,4 +267,4 @@ def test_clients_that_listen_are_shown_and_may_be_silent(tmp_path: Path) -> None
 def subscribing_only_stays(front: Any) -> None:
     for client in front.clients.values():
         client.seen -= 100
-    front.second_passed(1)
+    front.second_passed(50)

@@ -263,7 +263,8 @@ def test_a_node_that_stops_refuses_more_than_a_batch_has_room_for(
         log.answer_reads = False
         client.send("GET k", "CLIENT GETNAME", *["INCR k"] * 100)
         eventually(lambda: len(log.reads) > 0 and not service(node).shard.read_queue.idle)
-        stopping = threading.Thread(target=node.engine.stop)
+        # The read must time out before the stop does. By default they are only 0.25 s apart.
+        stopping = threading.Thread(target=node.engine.stop, args=[30])
         stopping.start()
         told = [client.reply() for _ in range(102)]
         stopping.join(20)

@@ -31,7 +31,7 @@ __all__ = ["redis_client"]
 # Each changes something, or does not count as a change in Redis either.
 CHANGES = [
     "SET s {n}", "SET s {n} NX", "SET s {n} XX", "APPEND s {n}", "DEL s", "DEL s u h", "GETDEL s",
-    "EXPIRE s {n}", "SADD u {d}", "SREM u {d}", "SPOP none", "SMOVE u v {d}", "SDIFFSTORE w none",
+    "EXPIRE s {n}00", "SADD u {d}", "SREM u {d}", "SPOP none", "SMOVE u v {d}", "SDIFFSTORE w none",
     "HSET h f {n}", "HDEL h f", "HSETNX h f {n}", "HINCRBY h n 1", "LPUSH l {n}", "LPOP l",
     "LREM l 0 none", "ZADD z {d} a", "ZADD z XX {d} b", "ZREM z a", "ZINCRBY z 1 b", "FLUSHALL",
     "RENAME s t", "COPY s t REPLACE", "SINTERSTORE v u v none", "INCR s", "LINSERT l BEFORE x y",
@@ -127,6 +127,17 @@ def ended(client: Talker, key: str) -> bool:
     return client.ask("EXEC") is None
 
 
+def watch_before_it_ends(client: Talker, key: str) -> None:
+    """Watch a key that lives for 50 ms, or for longer if Redis' real clock was faster than we."""
+    for ms in (50, 500, 5000):
+        client.ask(f"SET {key} v PX {ms}")
+        client.ask(f"WATCH {key}")
+        if client.ask(f"EXISTS {key}"):
+            return
+        client.ask("UNWATCH")
+    raise AssertionError("the key always ended before it was watched")
+
+
 def test_a_key_that_ends_breaks_its_watch_and_one_that_had_ended_does_not(
     tmp_path: Path, redis_client: Any
 ) -> None:
@@ -138,8 +149,7 @@ def test_a_key_that_ends_breaks_its_watch_and_one_that_had_ended_does_not(
         talkers(port, 2) as theirs,
     ):
         for clients in (ours, theirs):
-            clients[0].ask("SET k v PX 50")
-            clients[0].ask("WATCH k")
+            watch_before_it_ends(clients[0], "k")
         log.time_ms += 51
         until = time.monotonic() + 60
         while theirs[1].ask("EXISTS k"):
@@ -166,8 +176,9 @@ def test_a_change_that_is_undone_counts(tmp_path: Path) -> None:
 
 
 def state(node: FakeNode) -> Any:
+    """Read in the loop, because the applied index advances before the entry's commands run."""
     store = node.store
-    return [*store.dump_items(), store.now_ms]
+    return node.in_loop(lambda: [*store.dump_items(), store.now_ms])
 
 
 def test_who_loads_a_snapshot_or_runs_the_log_again_comes_to_the_same_verdict(
@@ -239,7 +250,7 @@ def test_reads_that_one_node_runs_make_no_difference(tmp_path: Path) -> None:
     fill = "for i=1,1100 do redis.call('sadd',KEYS[1]..i,'x') redis.call('sadd','s',i) end"
 
     def digest(node: FakeNode) -> Any:
-        return service(node).shard.guard.track.all
+        return node.in_loop(lambda: service(node).shard.guard.track.all)
 
     with running(tmp_path / "a", log, digests="all") as node:
         with talkers(node.engine.port, 2) as (one, other):
@@ -285,7 +296,7 @@ def test_watches_that_nobody_needs_go(tmp_path: Path) -> None:
         clients[0].ask("UNWATCH")
         clients[1].close()
         ended(clients[2], "x")
-        eventually(lambda: [keys for _, keys in known.dump()] == [["d"]])
+        eventually(lambda: [keys for _, keys in node.in_loop(known.dump)] == [["d"]])
 
 
 def test_what_is_watched_has_bounds(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
