@@ -7,13 +7,16 @@ INFO. When the test is over, it stops every process that it started, by pid.
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import os
 import random
 import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TypeVar
@@ -30,6 +33,12 @@ LOOPBACK = "127.0.0.1"
 # For tests that expect no election. With the default timeout, a brief stall could cause one.
 PATIENT = ("--election-ms", "1000-2000")
 GIVEN: set[int] = set()  # ports that this process has already handed out
+# Test runs that share a machine lock byte P of this file to claim port P.
+CLAIMS = os.open(
+    Path(tempfile.gettempdir(), f"pyraft-fast-ports-{os.getuid()}"), os.O_RDWR | os.O_CREAT, 0o600
+)
+CLAIMED: deque[int] = deque()  # oldest first
+CLAIMED_MAX = 100  # more than any test needs, and few enough to leave ports for other runs
 T = TypeVar("T")
 
 
@@ -83,6 +92,17 @@ def ports() -> range:
     return range(first, first + share - 1)
 
 
+def claim(port: int) -> None:
+    """Keep other test runs off P and P + 1, which look free while their node starts or is down.
+
+    Raises OSError if another run has claimed either.
+    """
+    fcntl.lockf(CLAIMS, fcntl.LOCK_EX | fcntl.LOCK_NB, 2, port)
+    CLAIMED.append(port)
+    if len(CLAIMED) > CLAIMED_MAX:
+        fcntl.lockf(CLAIMS, fcntl.LOCK_UN, 2, CLAIMED.popleft())
+
+
 def free_port() -> int:
     """Return a port P such that P and P + 1 are both free.
 
@@ -97,6 +117,7 @@ def free_port() -> int:
                 for number in (port, port + 1):
                     probe = held.enter_context(socket.socket())
                     probe.bind(("127.0.0.1", number))
+                claim(port)
             except OSError:
                 continue
             GIVEN.update((port, port + 1))

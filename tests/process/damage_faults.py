@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from tests.process.cluster import WAIT_SECONDS, Node, eventually
-from tests.process.faults import start_over
+from tests.process.faults import kill_and_settle, start_over
 from tests.process.scene import Scene, by_name
 
 
@@ -26,7 +26,7 @@ def _ended(scene: Scene) -> Node:
     node = scene.follower()
     eventually(lambda: list(node.folder.glob("*.dat")) and node.answers(), what="a snapshot")
     if scene.dice.random() < 0.5:
-        node.kill()
+        kill_and_settle(node)
     else:
         assert node.stop() == 0, node.text()
     return node

@@ -157,10 +157,17 @@ def restart_each(scene: Scene) -> None:
 def wipe_follower(scene: Scene) -> None:
     """A follower loses its files, rejoins as a learner, and votes again once it has caught up."""
     node = scene.follower()
-    writers = [pid for pid in children_of(node.pid) if pid != node.consensus_pid()]
-    node.kill()
-    eventually(lambda: not any(alive(pid) for pid in writers), what="no snapshot is being written")
+    kill_and_settle(node)
     start_over(scene, node)
+
+
+def kill_and_settle(node: Node) -> None:
+    """Kill a node, and wait until none of its children can change its folder any more."""
+    node.send(signal.SIGSTOP)  # so that it forks no snapshot writer after we have looked
+    os.waitpid(node.pid, os.WUNTRACED)
+    children = children_of(node.pid)
+    node.kill()
+    eventually(lambda: not any(alive(pid) for pid in children), what="no snapshot is being written")
 
 
 def start_over(scene: Scene, node: Node) -> None:

@@ -139,9 +139,9 @@ def _expires(scene: Scene, node: Node, offset_seconds: int) -> None:
     """Assert that keys expire on time even though one node's clock is wrong."""
     key, dated = f"ttl:{scene.dice.random()}", f"date:{scene.dice.random()}"
     with scene.leader().client() as client:
+        began = time.monotonic()  # the key's time runs from the write, however late the reply is
         client.set(key, "value", px=TTL_MS)
         client.set(dated, "value", exat=int(time.time()) + LONG_TTL_MS // 1000)
-    began = time.monotonic()
     scene.rig.shim(node).set(Knob.CLOCK_OFFSET_NS, offset_seconds * 10**9)
     for other in scene.cluster.nodes:
         eventually(

@@ -13,6 +13,18 @@ from tests.serving.test_tracking import Keeper
 WRITES = 300
 
 
+class FailoverKeeper(Keeper):
+    """A Keeper whose transactions may be refused, because an election can take too long."""
+
+    def read(self, keys: list[str], together: bool) -> None:
+        if not together:
+            super().read(keys, together)
+            return
+        *_, values = self.ask("MULTI", *(f"GET {key}" for key in keys), "EXEC")
+        if not str(values).startswith(("-CLUSTERDOWN", "-TRYAGAIN")):
+            self.kept.update(zip(keys, values, strict=True))
+
+
 def test_all_nodes_tell_the_same_events(three: Cluster) -> None:
     clients = [node.client(decode_responses=True) for node in three.nodes]
     ears: list[Any] = []
@@ -64,16 +76,18 @@ def test_nobody_keeps_what_is_old_when_the_leader_is_killed(three: Cluster) -> N
                 except redis.RedisError:
                     continue
 
-    threads = [threading.Thread(target=write, args=(node,)) for node in others]
-    keepers = [Keeper(node.port) for node in others]
+    threads = [threading.Thread(target=write, args=(node,), daemon=True) for node in others]
+    keepers = [FailoverKeeper(node.port) for node in others]
     for thread in threads:
         thread.start()
-    for number in range(WRITES):
-        if number == WRITES // 2:
-            leader.kill()
-        for keeper in keepers:
-            keeper.read(keys[number % 3 :][:3], together=number % 2 == 0)
-    enough.set()
+    try:
+        for number in range(WRITES):
+            if number == WRITES // 2:
+                leader.kill()
+            for keeper in keepers:
+                keeper.read(keys[number % 3 :][:3], together=number % 2 == 0)
+    finally:
+        enough.set()
     for thread in threads:
         thread.join(60)
         assert not thread.is_alive()

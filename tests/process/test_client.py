@@ -148,7 +148,7 @@ def test_each_write_counts_once(shop: Cluster, fault: Callable[[Node], None]) ->
             shop.wait_ready()
             eventually(
                 lambda before=before: (
-                    sum(counting.counts.values()) > before + 100 or counting.errors
+                    sum(counting.counts.values()) > before + 125 or counting.errors
                 )
             )
     finally:
@@ -222,7 +222,7 @@ def test_who_waits_goes_on_at_another_node(shop: Cluster, way: str) -> None:
     """Each element reaches one caller, even though the node on which they wait dies."""
     node = shop.follower()
     found: list[Any] = []
-    with WAYS[way](node.addr, timeout=60, silence=1) as client:
+    with WAYS[way](node.addr, **PATIENCE) as client:
 
         def wait() -> None:
             found.append(client.call(Stock, "take_one", 60))

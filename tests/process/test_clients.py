@@ -122,8 +122,9 @@ class Terminal:
         self.pid, self.fd = pty.fork()
         if self.pid == 0:
             os.environ["TERM"] = "xterm"
+            # If redis-cli finds no size, it asks the terminal and waits for an answer.
+            fcntl.ioctl(pty.STDOUT_FILENO, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 120, 0, 0))
             os.execvp("redis-cli", ["redis-cli", "-p", str(port)])
-        fcntl.ioctl(self.fd, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 120, 0, 0))
         self.seen = ""
 
     def expect(self, *texts: str, seconds: float = 10) -> None:

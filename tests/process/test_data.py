@@ -284,6 +284,7 @@ def test_tools_of_redis_move_keys_both_ways(source: redis.Redis, node: Node) -> 
     node.start()
     eventually(node.answers)
     fill(source)
+    eventually(lambda: not source.exists("short"))
     expected = everything(source)
     keys = list(expected)
     source.migrate(LOOPBACK, node.port, keys, 0, 5000, copy=True, replace=True)

@@ -24,6 +24,9 @@ import random
 import time
 
 from pyraft_fast import raft
+from pyraft_fast.serving.divergence import guard
+
+guard.HALT_SECONDS = 1.5  # naming the handler takes an answer from another node, which may stall
 
 
 def do_stamp(node, words):
@@ -136,8 +139,8 @@ def test_the_one_node_with_another_handler_stops_alone(made: Made, mode: str) ->
     assert "those of the majority" in said
     eventually(lambda: press(cluster.leader(), ["sound"], most=20) == 20, what=cluster.tails)
     assert all(node in cluster.running() for node in others)
-    for node in others:
-        assert re.search(r"node 3 has differed from this node since entry \d+", node.text())
+    warning = re.compile(r"node 3 has differed from this node since entry \d+")
+    eventually(lambda: all(warning.search(node.text()) for node in others), what=cluster.tails)
 
 
 def deal(cluster: Cluster, seed: int, turns: int) -> None:

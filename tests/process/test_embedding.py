@@ -20,7 +20,7 @@ import pytest
 from pyraft_fast import Node
 from pyraft_fast.errors import StartError
 from pyraft_fast.node import RaftNode
-from tests.process.cluster import ROOT, eventually, free_port
+from tests.process.cluster import ROOT, WAIT_SECONDS, eventually, free_port, here
 
 PROGRAM = """
 import asyncio, signal, sys, time
@@ -35,7 +35,8 @@ def say(*words):
 def plain():
     with node:
         say("ready")
-        time.sleep(60)
+        for _ in range(600):  # a signal that arrives just before a sleep does not end it
+            time.sleep(0.1)
 
 async def sleeping():
     async with node:
@@ -181,8 +182,11 @@ def test_with_starts_a_node_that_answers_and_ends_it(make: Callable[..., RaftNod
 
 
 @in_loop
-async def test_nothing_blocks_the_loop(make: Callable[..., RaftNode]) -> None:
+async def test_nothing_blocks_the_loop(
+    make: Callable[..., RaftNode], monkeypatch: pytest.MonkeyPatch
+) -> None:
     gaps: list[float] = []
+    steps: list[str] = []
     loop = asyncio.get_running_loop()
 
     async def beat() -> None:
@@ -191,12 +195,25 @@ async def test_nothing_blocks_the_loop(make: Callable[..., RaftNode]) -> None:
             await asyncio.sleep(0.001)
             gaps.append(loop.time() - began)
 
+    def needing_the_loop(step: Callable[[], object]) -> Callable[[], object]:
+        def run() -> object:
+            turned = threading.Event()
+            loop.call_soon_threadsafe(turned.set)
+            assert turned.wait(WAIT_SECONDS), f"the loop is blocked during {step.__name__}"
+            steps.append(step.__name__)
+            return step()
+
+        return run
+
+    node, slow_steps = make(), ["start", "wait_ready", "join"]
+    for name in slow_steps:
+        monkeypatch.setattr(node, name, needing_the_loop(getattr(node, name)))
     beating = asyncio.create_task(beat())
-    async with make() as node:
+    async with node:
         await node.request_async("set", "key", "value")
     beating.cancel()
-    assert len(gaps) > 50  # the loop ran while the node started and stopped
-    assert sum(gap > 0.1 for gap in gaps) <= 2
+    assert steps == slow_steps  # the loop ran while the node started and stopped
+    assert sum(gap > here(0.1) for gap in gaps) <= 2
 
 
 @in_loop
@@ -296,6 +313,7 @@ nodes = dict(zip("123", addrs))
 with Node(me, nodes[me], nodes, folder=folder, machines=[Counter]) as node:
     print(node.sync[Counter].add(), flush=True)
     node.until(Counter, lambda counter: counter.count == 3).get()
+    print("has all", flush=True)
     input()
 """
 
@@ -313,8 +331,12 @@ def test_a_node_that_is_ready_takes_commands_of_the_program(tmp_path: Path) -> N
     ]  # fmt: skip
     try:
         said = [process.stdout.readline() for process in running if process.stdout is not None]
+        counts = ["1\n", "2\n", "3\n"]
+        if sorted(said) == counts:  # no node may leave while another still needs a majority
+            for process in running:
+                assert process.stdout is not None and process.stdout.readline() == "has all\n"
         ends = [process.communicate("\n", timeout=60) for process in running]
-        assert sorted(said) == ["1\n", "2\n", "3\n"], ends
+        assert sorted(said) == counts, ends
         assert [process.returncode for process in running] == [0, 0, 0], ends
     finally:
         for process in running:

@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from tests.process.cluster import ROOT, Cluster, eventually, free_port
+from tests.process.cluster import PATIENT, ROOT, WAIT_SECONDS, Cluster, Node, eventually, free_port
 
 EXAMPLES = ROOT / "examples"
 
@@ -69,6 +69,16 @@ def started(tmp_path: Path, name: str, *flags: str) -> Cluster:
         raise
 
 
+def await_line(cluster: Cluster, line: str) -> None:
+    """Wait until the current leader, whichever node that is, has printed `line`."""
+    eventually(lambda: line in cluster.leader().text(), what=cluster.tails)
+
+
+def connected(port: int) -> socket.socket:
+    """Connect to an example's own port, which opens only after its node has started."""
+    return eventually(lambda: socket.create_connection(("127.0.0.1", port), WAIT_SECONDS))
+
+
 @pytest.fixture
 def ended() -> Iterator[list[Cluster]]:
     made: list[Cluster] = []
@@ -101,7 +111,7 @@ def test_plain_node(tmp_path: Path, ended: list[Cluster]) -> None:
 def test_url_checker_runs_on_the_leader_and_moves(
     tmp_path: Path, ended: list[Cluster], site: Site
 ) -> None:
-    cluster = started(tmp_path, "url_checker.py", "--every", "0.2")
+    cluster = started(tmp_path, "url_checker.py", "--every", "0.2", *PATIENT)
     ended.append(cluster)
     leader, follower = cluster.leader(), cluster.follower()
     with leader.client() as client:
@@ -132,14 +142,24 @@ def test_url_checker_never_runs_twice_on_a_node(
     leader, follower = cluster.leader(), cluster.follower()
     with leader.client() as client:
         client.set("url_page", f"http://127.0.0.1:{site.port}/")
-    for _ in range(3):
-        for giver, taker in ((leader, follower), (follower, leader)):
-            with giver.client() as client:
-                client.execute_command("raft", "transfer", taker.nid)
-            eventually(lambda node=taker: node.role() == "leader", poll_seconds=0.01)
+
+    def has_taken_over(taker: Node) -> bool:
+        """Ask for a transfer if one is still needed. A stall makes the leader give it up."""
+        if cluster.leader() is taker:
+            return True
+        with taker.client() as client:
+            client.execute_command("raft", "transfer", taker.nid)
+        return False
+
+    def visits() -> list[int]:
+        """Counted by node, since a deposed leader may still finish a visit."""
+        return [node.text().count("url url_page is ok") for node in cluster.nodes]
+
+    for taker in (follower, leader) * 3:
+        eventually(lambda node=taker: has_taken_over(node), what=cluster.tails, poll_seconds=0.01)
     eventually(lambda: site.visits)
-    before, began = site.visits, time.monotonic()
-    eventually(lambda: site.visits - before >= 4)
+    began, before = time.monotonic(), visits()
+    eventually(lambda: any(now - then >= 4 for now, then in zip(visits(), before, strict=True)))
     assert time.monotonic() - began > 2.5 * every, "four visits of one thread"
 
 
@@ -150,11 +170,10 @@ def test_session_checker(tmp_path: Path, ended: list[Cluster]) -> None:
     with leader.client() as client:
         client.set("session_ann", int(time.time()))
         client.set("session_bob", int(time.time()) - 3600)
-    eventually(lambda: "session session_ann is ok" in leader.text(), what=leader.text)
-    eventually(lambda: "session session_bob is EXPIRED" in leader.text(), what=leader.text)
-    leader.kill()
-    heir = cluster.leader()
-    eventually(lambda: "session session_bob is EXPIRED" in heir.text(), what=heir.text)
+    await_line(cluster, "session session_ann is ok")
+    await_line(cluster, "session session_bob is EXPIRED")
+    cluster.leader().kill()
+    await_line(cluster, "session session_bob is EXPIRED")
 
 
 def test_cas_has_one_winner_and_keeps_it(tmp_path: Path, ended: list[Cluster]) -> None:
@@ -191,14 +210,12 @@ def test_ping_monitor_votes_and_decides(tmp_path: Path, ended: list[Cluster], si
     )
     ended.append(cluster)
     bad = targets.split(",")[1]
-    leader = cluster.leader()
-    eventually(lambda: f"target {bad} is DOWN" in leader.text(), what=leader.text)
-    with cluster.follower().client() as client:
-        assert set(client.hgetall(f"hc_{bad}")) == {"1", "2", "3"}
-    leader.kill()
-    heir = cluster.leader()
-    eventually(lambda: f"target {bad} is DOWN" in heir.text(), what=heir.text)
-    assert f"target 127.0.0.1:{site.port} is DOWN" not in heir.text()
+    await_line(cluster, f"target {bad} is DOWN")
+    with cluster.follower().client() as client:  # the leader does not wait for the last vote
+        eventually(lambda: set(client.hgetall(f"hc_{bad}")) == {"1", "2", "3"})
+    cluster.leader().kill()
+    await_line(cluster, f"target {bad} is DOWN")
+    assert f"target 127.0.0.1:{site.port} is DOWN" not in cluster.leader().text()
 
 
 # The node's flags go into an environment variable, because the web server owns the command line.
@@ -219,7 +236,10 @@ def started_in_web_servers(tmp_path: Path, *server: str) -> tuple[Cluster, list[
         node.program = [word.replace("ADDRESS", site).replace("PORT", site[10:]) for word in server]
         node.env = {"PYTHONPATH": f"{ROOT}:{EXAMPLES}"}
     try:
-        return made.start(), sites
+        made.start()
+        for site in sites:
+            connected(int(site.partition(":")[2])).close()
+        return made, sites
     except BaseException:
         made.cleanup()
         raise
@@ -239,9 +259,13 @@ def test_orders_are_shipped_by_whoever_leads(tmp_path: Path, ended: list[Cluster
     def is_shipped(site: str, name: str) -> bool:
         return ask(f"{site}/orders/{name}") == "true"
 
+    def times_said(name: str) -> int:
+        """The leader prints its line only after the order is recorded as shipped."""
+        return sum(node.text().count(f"ships {name}") for node in cluster.nodes)
+
     assert ask(f"{sites[0]}/orders/a?item=pen", "PUT") == "true"
     assert ask(f"{sites[1]}/orders/a?item=ink", "PUT") == "false"
-    eventually(lambda: is_shipped(sites[2], "a"))
+    eventually(lambda: is_shipped(sites[2], "a") and times_said("a"))
     assert not is_shipped(sites[2], "b")
     with pytest.raises(urllib.error.HTTPError, match="422") as refused:
         ask(f"{sites[2]}/orders/b", "PUT")
@@ -250,9 +274,8 @@ def test_orders_are_shipped_by_whoever_leads(tmp_path: Path, ended: list[Cluster
     leader.kill()
     site = sites[cluster.nodes.index(cluster.leader())]
     assert ask(f"{site}/orders/b?item=ink", "PUT") == "true"
-    eventually(lambda: is_shipped(site, "b"))
-    shipped = "".join(node.text() for node in cluster.nodes)
-    assert (shipped.count("ships a"), shipped.count("ships b")) == (1, 1)
+    eventually(lambda: is_shipped(site, "b") and times_said("b"))
+    assert (times_said("a"), times_said("b")) == (1, 1)
     leader = cluster.leader()
     leader.stop()  # uvicorn exits with the signal that it received
     assert "] stopped\n" in leader.text()
@@ -270,10 +293,15 @@ def test_jobs_go_on_with_the_nodes_that_live(tmp_path: Path, ended: list[Cluster
     with cluster.follower().client() as client:
         assert client.execute_command("schedule.every", "greet", "1", "hello") == 1
     eventually(lambda: len(runs()) >= 2, what=cluster.tails)
-    cluster.leader().kill()
+    killed = cluster.leader()
+    killed.kill()
     before = len(runs())
     eventually(lambda: len(runs()) >= before + 3, what=cluster.tails)
-    assert len(set(runs())) == len(runs()), "a run that was done came again"
+    done = runs()
+    # The killed node may have printed its last run without marking it as done.
+    for line in [line for line in killed.text().splitlines() if "hello" in line][-1:]:
+        done.remove(line)
+    assert len(set(done)) == len(done), "a run that was done came again"
     assert cluster.leader().stop() == 0
 
 
@@ -298,8 +326,7 @@ def test_flags_are_told_to_all_who_are_connected(tmp_path: Path, ended: list[Clu
     leader, follower = cluster.leader(), cluster.follower()
     with follower.client() as client:
         client.execute_command("config.set", "dark", "on")
-        address = "127.0.0.1", follower.port + 100
-        with socket.create_connection(address, 60) as watcher, watcher.makefile() as lines:
+        with connected(follower.port + 100) as watcher, watcher.makefile() as lines:
             assert json.loads(lines.readline()) == ["dark", "on"]
             client.execute_command("config.set", "dark", "off")
             assert json.loads(lines.readline()) == ["dark", "off"]

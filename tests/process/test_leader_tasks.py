@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.process.cluster import Cluster, Node, eventually, here
+from tests.process.cluster import PATIENT, Cluster, Node, eventually, here
 
 PROGRAM = """
 import asyncio, os, time
@@ -78,7 +78,8 @@ class Diary:
         self.path = path
 
     def lines(self) -> list[Line]:
-        words = (line.split() for line in self.path.read_text().splitlines())
+        *whole, _ = self.path.read_text().split("\n")  # the last line may be half written
+        words = (line.split() for line in whole)
         return [
             Line(float(at), nid, kind, int(token), what) for at, nid, kind, token, what in words
         ]
@@ -111,7 +112,7 @@ class Diary:
 
 
 @contextmanager
-def three_with_tasks(folder: Path) -> Iterator[tuple[Cluster, Diary]]:
+def three_with_tasks(folder: Path, *flags: str) -> Iterator[tuple[Cluster, Diary]]:
     (folder / "program.py").write_text(PROGRAM)
     diary = Diary(folder / "diary")
     diary.path.touch()
@@ -119,7 +120,7 @@ def three_with_tasks(folder: Path) -> Iterator[tuple[Cluster, Diary]]:
     for node in made.nodes:
         node.env["DIARY"] = str(diary.path)
     try:
-        yield made.start(), diary
+        yield made.start(*flags), diary
     finally:
         made.cleanup()
 
@@ -176,7 +177,7 @@ def test_the_tasks_of_two_nodes_never_run_at_once(tmp_path: Path) -> None:
 
 def test_a_leader_that_stood_still_ends_its_tasks_and_its_token_is_refused(tmp_path: Path) -> None:
     """A paused process cannot end its tasks, so another node starts them in the meantime."""
-    with three_with_tasks(tmp_path) as (three, diary):
+    with three_with_tasks(tmp_path, *PATIENT) as (three, diary):
         token = diary.await_newer(0)
         leader = three.leader()
         pids = leader.pid, leader.consensus_pid()

@@ -15,7 +15,7 @@ import redis
 
 from pyraft_fast.limits import APPEND_BYTES_MAX, INFLIGHT_BYTES_MAX, KIB, MIB
 from tests.process.cluster import PATIENT, WAIT_SECONDS, Cluster, Node, cluster, eventually, here
-from tests.process.faults import stopped
+from tests.process.faults import LOG_KEPT_ENTRIES, stopped
 from tests.process.scene import ANSWER_SECONDS_MAX
 from tests.samples import THINK_SECONDS
 
@@ -123,23 +123,25 @@ def test_kill_9_of_the_leader_under_load_loses_nothing(three: Cluster) -> None:
     eventually(lambda: load.missing(leader) == [], what=three.tails)
 
 
-def test_transfer_moves_leadership_to_who_is_named(three: Cluster) -> None:
-    leader, follower = three.leader(), three.follower()
-    load = Load(three.nodes, each=1)
-    load.goes_on(20, three.tails)
-    with three.nodes[0].client() as client:
+def test_transfer_moves_leadership_to_who_is_named(patient: Cluster) -> None:
+    for node in patient.nodes:  # a node is not ready for an election timeout after its start
+        eventually(lambda n=node: n.info()["raft_ready"] == "1", what=patient.tails)
+    leader, follower = patient.leader(), patient.follower()
+    load = Load(patient.nodes, each=1)
+    load.goes_on(20, patient.tails)
+    with patient.nodes[0].client() as client:
         assert client.execute_command("raft", "transfer", follower.nid)
-    eventually(lambda: follower.role() == "leader", what=three.tails)
-    assert three.leader() is follower
-    load.goes_on(20, three.tails)
+    eventually(lambda: follower.role() == "leader", what=patient.tails)
+    assert patient.leader() is follower
+    load.goes_on(20, patient.tails)
     # Any node forwards the request. Without a target, the most up-to-date node takes over.
     with leader.client() as client:
         assert client.execute_command("raft", "transfer")
-        eventually(lambda: follower.role() == "follower", what=three.tails)
-        three.leader()
+        eventually(lambda: follower.role() == "follower", what=patient.tails)
+        patient.leader()
         with pytest.raises(redis.ResponseError, match="nobody"):
             client.execute_command("raft", "transfer", "nobody")
-    load.goes_on(20, three.tails)
+    load.goes_on(20, patient.tails)
     assert load.stop() == []
 
 
@@ -242,13 +244,16 @@ def test_a_follower_that_fell_behind_the_log_gets_a_snapshot(tmp_path: Path) -> 
         assert absent.stop() == 0
         load = Load(three.running(), each=4)
         load.goes_on(450, three.tails)
+        # Writes that arrive together share an entry, so their number says little about the log.
+        for node in three.running():
+            eventually(
+                lambda n=node: int(n.info()["raft_snapshot_index"]) > behind + LOG_KEPT_ENTRIES,
+                what=three.tails,
+            )
         assert load.stop() == []
         with leader.client() as client:
             client.rpush("list", "c")
             wanted = client.dbsize()
-        eventually(
-            lambda: int(leader.info()["raft_snapshot_index"]) > behind + 1000, what=three.tails
-        )
         absent.start()
         eventually(lambda: absent.client().dbsize() == wanted, what=three.tails)
         assert load.missing(absent) == []
