@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import redis
 
-from tests.process.cluster import PATIENT, Cluster, cluster, eventually
+from tests.process.cluster import PATIENT, Cluster, Node, cluster, eventually
 
 PROGRAM = """
 import threading
@@ -95,6 +95,13 @@ def state_of(client: redis.Redis) -> list[Any]:
     return [client.execute_command("orders.all"), client.execute_command("stock.all")]
 
 
+def greetings_of(shop: Cluster, node: Node) -> int:
+    """How many greetings of this node are in stock. A node adds one after each start."""
+    with shop.leader().client() as client:
+        stock = client.execute_command("stock.all")
+    return int(dict(zip(stock[::2], stock[1::2], strict=True)).get(f"greeting {node.nid}", 0))
+
+
 def test_all_nodes_have_the_same_state_also_from_a_snapshot(shop: Cluster) -> None:
     dice = random.Random(7)
     clients = [node.client() for node in shop.nodes]
@@ -117,8 +124,11 @@ def test_all_nodes_have_the_same_state_also_from_a_snapshot(shop: Cluster) -> No
             leader = shop.leader()
             leader.client().execute_command("CHECKPOINT")
             clients = [node.client() for node in shop.running()]
+    before = greetings_of(shop, away)
     away.start()
     shop.wait_ready()
+    # Its greeting is a write, which must not land between the reads that are compared.
+    eventually(lambda: greetings_of(shop, away) > before, what=shop.tails)
     state = state_of(shop.leader().client())
     assert state[0]
     assert all(state_of(node.client()) == state for node in shop.nodes)

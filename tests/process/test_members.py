@@ -120,7 +120,7 @@ def test_bind_and_advertised_address_differ(nodes: Callable[..., Node]) -> None:
     other.start("-e", node.addr, "--bind", "0.0.0.0")
     with redis.Redis(host="127.0.0.2", port=other.port, decode_responses=True) as client:
         eventually(lambda: client.get("key") == "value", what=other.text)
-    assert members(node) == {"2": other.addr}
+    eventually(lambda: members(node) == {"2": other.addr}, what=node.text)
 
 
 # Members
@@ -180,8 +180,8 @@ def test_a_member_that_lost_its_files_and_moved_is_replaced_with_o_only(three: C
     shutil.rmtree(node.folder)
     node.folder.mkdir()
     node.start(*flags, "-o")
-    for other in others_of(three, node):
-        eventually(lambda o=other: members(o)[node.nid] == node.addr, what=three.tails)
+    for other in others_of(three, node):  # the id is absent between its removal and its return
+        eventually(lambda o=other: members(o).get(node.nid) == node.addr, what=three.tails)
     three.wait_ready()
     with node.client() as client:
         assert client.get("key") == "value"
@@ -196,7 +196,7 @@ def test_a_removed_member_says_so_and_can_come_back_as_a_new_one(three: Cluster)
         with pytest.raises(redis.ResponseError, match="nobody"):
             client.execute_command("del_node", "nobody")
     eventually(lambda: REMOVED in node.text(), what=three.tails)
-    assert node.role() == "removed"
+    eventually(lambda: node.role() == "removed", what=three.tails)
     with node.client() as client:
         with pytest.raises(redis.exceptions.ClusterDownError):
             client.set("key", "through it")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import threading
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -26,6 +27,9 @@ def three(tmp_path: Path) -> Iterator[Cluster]:
 
 def limit(made: Cluster, room: int, policy: str) -> int:
     """Set maxmemory so that each node has `room` bytes for data, and return the limit."""
+    for node in made.running():
+        with node.client() as client:
+            client.dbsize()  # a read makes the node catch up, so that all hold the same data
     most = room + max(int(node.info("memory")["used_memory"]) for node in made.running())
     for node in made.running():
         with node.client() as client:
@@ -142,10 +146,13 @@ def test_a_node_of_the_last_release_removes_the_same_keys(tmp_path: Path) -> Non
             made.wait_ready()
         with old.client() as client, first.client() as other:
             if made.leader() is old:
-                eventually(lambda: other.execute_command("RAFT", "TRANSFER", "1"))
+                # A transfer that timed out may still succeed, and then another one is refused.
+                transfer = partial(other.execute_command, "RAFT", "TRANSFER", "1")
+                eventually(lambda: made.leader() is not old or transfer(), what=made.tails)
                 eventually(lambda: made.leader() is not old)
             for turn in range(10):
                 client.mset({f"{turn}:{at}": VALUE for at in range(1000)})
+            assert other.dbsize() == 10_000  # so the first node is measured with all the data
             most = int(first.info("memory")["used_memory"]) - 5 * MIB
             for node in made.nodes[:2]:
                 with node.client() as one:

@@ -29,6 +29,7 @@ from pyraft_fast.worker.worker import Worker
 from tests.process.cluster import connect, eventually, free_port
 
 Maker = Callable[..., RaftNode]
+PATIENT_MS = (1000, 2000)  # an election timeout that keeps node 1 the leader through a brief stall
 
 
 def port_with_room() -> int:
@@ -68,8 +69,8 @@ def make(tmp_path: Path) -> Iterator[Maker]:
 def pair(make: Maker) -> tuple[RaftNode, RaftNode]:
     """Two voters in this process."""
     first, second = port_with_room(), port_with_room()
-    one = make("1", {"2": f"127.0.0.1:{second}"}, port=first)
-    two = make("2", {"1": f"127.0.0.1:{first}"}, port=second)
+    one = make("1", {"2": f"127.0.0.1:{second}"}, port=first, election_ms=PATIENT_MS)
+    two = make("2", {"1": f"127.0.0.1:{first}"}, port=second, election_ms=PATIENT_MS)
     one.start()
     two.start()
     for node in (one, two):
@@ -312,8 +313,8 @@ def test_callbacks_of_a_subclass_and_one_that_raises(
     make: Maker, caplog: pytest.LogCaptureFixture
 ) -> None:
     first, second = port_with_room(), port_with_room()
-    one = make("1", {"2": f"127.0.0.1:{second}"}, Telling, first)
-    two = make("2", {"1": f"127.0.0.1:{first}"}, Telling, second)
+    one = make("1", {"2": f"127.0.0.1:{second}"}, Telling, first, election_ms=PATIENT_MS)
+    two = make("2", {"1": f"127.0.0.1:{first}"}, Telling, second, election_ms=PATIENT_MS)
     tabled: list[str] = []
     one.worker.handler["on_start"] = [
         lambda n: tabled.append("first"),
@@ -324,10 +325,11 @@ def test_callbacks_of_a_subclass_and_one_that_raises(
     for node in (one, two):
         eventually(lambda n=node: n.info_facts().get("voters") == ["1", "2"])
     assert one.state == "l"
-    assert tabled == ["first", "2nd"]
+    eventually(lambda: tabled == ["first", "2nd"])
     eventually(lambda: "leader l" in one.told)  # type: ignore[attr-defined]
     assert one.told.index("start") == 0  # type: ignore[attr-defined]
-    assert "callback on_leader failed" in caplog.text
+    eventually(lambda: "callback on_leader failed" in caplog.text)
+    eventually(lambda: not two.info_facts()["unready"])  # a new node cannot take over at once
     one.request_transfer("2").get(5)
     eventually(lambda: two.state == "l" and one.state == "f")
     eventually(lambda: "leader l" in two.told)  # type: ignore[attr-defined]

@@ -254,6 +254,9 @@ def test_killed_consensus_process_is_restarted_and_loses_no_acknowledged_write(
             before = node.consensus_pid()
             written = sum(len(writer.acknowledged) for writer in writers)
             eventually(lambda n=written: sum(len(w.acknowledged) for w in writers) > n + 200)
+            # All writers may be between two commands, so hold the process until a write waits.
+            os.kill(before, signal.SIGSTOP)
+            eventually(lambda: node.info()["raft_pending_batches"] != "0", what="a pending write")
             os.kill(before, signal.SIGKILL)
             eventually(lambda p=before: node.consensus_pid() not in (0, p), what="a new child")
             written = sum(len(writer.acknowledged) for writer in writers)

@@ -34,12 +34,12 @@ def test_an_observer_serves_and_counts_in_no_majority(
     assert info["raft_observers"] == "0"
     assert "role=observer" in info["raft_peer0"]
 
-    one, other = (node for node in three.running() if node is not three.leader())
+    survivor = three.leader()
+    one, other = (node for node in three.running() if node is not survivor)
     one.kill()
     with three.leader().client() as client:
         assert client.set("key", "two of three")
     other.kill()  # one voter and the observer are not a majority
-    survivor = three.running()[0]
     eventually(lambda: survivor.role() != "leader" and observer.role() == "observer")
     with observer.client() as client, pytest.raises(redis.RedisError):
         client.set("key", "lost")
@@ -64,7 +64,7 @@ def test_a_node_is_added_as_observer_and_gets_its_vote_by_hand(
         eventually(lambda: fourth.role() == "observer", what=fourth.text)
         eventually(lambda: client.execute_command("raft node promote", "4"))  # once caught up
         eventually(lambda: fourth.role() == "follower")
-        assert three.leader().info()["raft_voters"] == "1,2,3,4"
+        eventually(lambda: three.leader().info()["raft_voters"] == "1,2,3,4", what=three.tails)
         assert client.execute_command("raft node demote", "4")
         eventually(lambda: fourth.role() == "observer")
 

@@ -20,7 +20,8 @@ def test_subscribers_and_event_settings_belong_to_the_cluster(three):
         for client in clients:
             eventually(lambda c=client: c.pubsub_numsub("requests") == [("requests", 3)])
             assert client.pubsub_numpat() == 1
-            assert sorted(client.pubsub_channels("0*")) == many
+            # A node that takes more than half a second to answer is left out.
+            eventually(lambda c=client: sorted(c.pubsub_channels("0*")) == many)
 
         assert clients[1].config_set(EVENTS, "Ex")
         for client in clients:

@@ -18,7 +18,15 @@ import redis
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.node import RaftNode
 from pyraft_fast.serving.process.stopping import SILENT_SECONDS
-from tests.process.cluster import WAIT_SECONDS, Cluster, Node, eventually, free_port
+from tests.process.cluster import (
+    PATIENT,
+    WAIT_SECONDS,
+    Cluster,
+    Node,
+    cluster,
+    eventually,
+    free_port,
+)
 from tests.samples import THINK_SECONDS, sample
 
 COUNTERS = 8  # clients per node, each with its own counter
@@ -70,11 +78,9 @@ def counted(nodes: list[Node], event: Callable[[], object]) -> list[Counter]:
     counters = [Counter(node, f"c{n}") for node in nodes for n in range(COUNTERS)]
     eventually(lambda: all(counter.acknowledged > 10 for counter in counters))
     event()
-    for counter in counters:
-        if counter.refused:  # its node has stopped or is stopping
-            counter.join(60)
-    marks = {c: c.acknowledged + 10 for c in counters if c.is_alive() and not c.refused}
-    eventually(lambda: all(c.acknowledged > mark or c.refused for c, mark in marks.items()))
+    # A counter gives up if its node is gone. The others go on, even after a refusal.
+    marks = {c: c.acknowledged + 10 for c in counters}
+    eventually(lambda: all(c.acknowledged > mark or not c.is_alive() for c, mark in marks.items()))
     for counter in counters:
         counter.over.set()
         counter.join(60)
@@ -142,21 +148,25 @@ def test_all_stop(three: Cluster) -> None:
     counters = counted(three.nodes, stop)
     for node in three.nodes:
         node.start()
-    eventually(three.nodes[0].answers)
+    three.wait_ready()
     check(counters, three.nodes[0])
 
 
-def test_the_leadership_is_handed_over(three: Cluster) -> None:
+def test_the_leadership_is_handed_over(tmp_path: Path) -> None:
     def transfer() -> None:
+        for node in three.nodes:  # a new node cannot take over at once
+            eventually(lambda n=node: n.info()["raft_ready"] == "1", what=three.tails)
         for _ in range(3):
             old = three.leader()
             with old.client() as client:
+                client.get("key")  # like a transfer, a read needs a commit in the leader's term
                 assert client.execute_command("RAFT", "TRANSFER")
             eventually(lambda o=old: three.leader() is not o)
 
-    counters = counted(three.nodes, transfer)
-    assert sum(counter.refused for counter in counters) == 0
-    check(counters, three.nodes[0])
+    with cluster(tmp_path, 3, *PATIENT) as three:  # a transfer ends after one election timeout
+        counters = counted(three.nodes, transfer)
+        assert sum(counter.refused for counter in counters) == 0
+        check(counters, three.nodes[0])
 
 
 @pytest.mark.parametrize("who", sample(1, ["leader", "follower"]))

@@ -30,9 +30,9 @@ BLOCKS = re.findall(r"```sh\n(.*?)```", (DOCS / "production.md").read_text(), re
 def test_each_command_on_the_page(tmp_path: Path) -> None:
     ports = {name: free_port() for name in ("6379", "5010", "5020", "5030", "8010", "8020", "8030")}
     text = "\n".join(BLOCKS)
-    for name, port in ports.items():
-        assert name in text
-        text = text.replace(name, str(port))
+    assert all(name in text for name in ports)
+    # One pass, because a free port such as 15020 may contain a number that is still to be replaced.
+    text = re.sub("|".join(ports), lambda found: str(ports[found[0]]), text)
     for folder in ("here", "bin", "redis"):
         (tmp_path / folder).mkdir()
     (script,) = re.findall(

@@ -23,9 +23,9 @@ def test_an_example_is_python(block: str) -> None:
 
 
 def test_the_shop_ships_whoever_leads(tmp_path: Path) -> None:
-    text = BLOCKS[0]
-    for port in ("5010", "5020", "5030"):
-        text = text.replace(port, str(free_port()))
+    ports = {name: str(free_port()) for name in ("5010", "5020", "5030")}
+    # One pass, because a free port such as 15020 may contain a number that is still to be replaced.
+    text = re.sub("|".join(ports), lambda found: ports[found[0]], BLOCKS[0])
     (tmp_path / "shop.py").write_text(text)
     running: dict[str, subprocess.Popen[bytes]] = {}
 

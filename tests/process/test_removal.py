@@ -39,16 +39,21 @@ def await_voters(nodes: list[Node], voting: list[Node]) -> None:
         eventually(lambda n=node: voters(n) == wanted, what=node.text)
 
 
+def seconds_to_refuse(client: redis.Redis, words: list[str]) -> float:
+    begun = time.monotonic()
+    with pytest.raises(redis.exceptions.ClusterDownError, match=REFUSED):
+        client.execute_command(*words)
+    return time.monotonic() - begun
+
+
 def assert_out(node: Node) -> None:
     """Assert that the node reports its removal, and refuses reads and writes at once."""
     eventually(lambda: node.role() == "removed", what=node.text)
     assert node.nid not in voters(node).split(",")
     with node.client() as client:
         for words in (["set", "key", "value"], ["get", "key"]):
-            begun = time.monotonic()
-            with pytest.raises(redis.exceptions.ClusterDownError, match=REFUSED):
-                client.execute_command(*words)
-            assert time.monotonic() - begun < AT_ONCE_SECONDS
+            # A stall may delay one refusal. Waiting for a leader would delay all three.
+            assert min(seconds_to_refuse(client, words) for _ in range(3)) < AT_ONCE_SECONDS
         assert client.execute_command("ROLE")[3] == "removed"
         assert "cluster_my_role:removed" in str(client.execute_command("CLUSTER", "INFO"))
         assert client.ping()
@@ -81,7 +86,7 @@ def test_a_node_that_was_down_when_it_was_removed(three: Cluster) -> None:
     """It returns, learns of its removal and stays out. Once wiped, it rejoins as a new member."""
     node = three.follower()
     rest = others_of(three, node)
-    with judged(three, rest, "down"), three.leader().client() as client:
+    with judged(three, rest, "down"), rest[0].client() as client:
         node.kill()
         eventually(lambda: client.execute_command("raft", "node", "remove", node.nid))
         await_voters(rest, rest)

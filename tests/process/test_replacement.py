@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.process.cluster import Cluster, Node, eventually
+from tests.process.cluster import PATIENT, Cluster, Node, eventually
 
-FLAGS = ("--replace-after", "2")
+FLAGS = ("--replace-after", "2", *PATIENT)  # the test reads the leader's log, so it must not change
 
 
 def test_a_dead_node_is_replaced_and_learns_it(tmp_path: Path, nodes: Callable[..., Node]) -> None:
@@ -22,7 +22,7 @@ def test_a_dead_node_is_replaced_and_learns_it(tmp_path: Path, nodes: Callable[.
         assert f"node {dead.nid} at {dead.addr} was silent for 2 s" in cluster.leader().text()
         dead.start()
         eventually(lambda: dead.role() == "removed", what=dead.text)
-        assert "was removed from the cluster" in dead.text()
+        eventually(lambda: "was removed from the cluster" in dead.text(), what=dead.text)
         with fourth.client() as client:
             assert client.set("key", "value")
     finally:

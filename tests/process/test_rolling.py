@@ -126,8 +126,13 @@ def test_nobody_counts_on_a_node_that_replays_its_log(tmp_path: Path) -> None:
         with leader.client() as client:
             with pytest.raises(redis.exceptions.TryAgainError, match=f"not ready: {slow.nid};"):
                 client.execute_command("RAFT", "SHUTDOWN")
-            replicas = client.sentinel_slaves("mymaster")
-            assert [one["port"] for one in replicas if one["is_sdown"]] == [slow.port]
+
+            def down() -> list[int]:
+                replicas = client.sentinel_slaves("mymaster")
+                return [one["port"] for one in replicas if one["is_sdown"]]
+
+            eventually(lambda: down() == [slow.port], what=made.tails)  # up to a second old
+            assert re.search(progress, probe(slow)), "it is still replaying"
         assert leader.stop() == 0
         eventually(lambda: probe(fit, "/leader") == "ok", what=made.tails)
         brake.unlink()

@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import sys
 import threading
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,7 @@ import pytest
 import redis
 from redis.sentinel import Sentinel
 
-from tests.process.cluster import LOOPBACK, Cluster, eventually
+from tests.process.cluster import LOOPBACK, PATIENT, Cluster, cluster, eventually
 from tests.process.test_clients import CLIENTS, VERSIONS
 
 MODULES = Path(sys.prefix) / "clients" / "node"
@@ -68,8 +69,8 @@ process.stdin.on('data', () => { isOver = true; });
 """
 
 
-def addresses(cluster: Cluster) -> list[tuple[str, int]]:
-    return [(LOOPBACK, node.port) for node in cluster.nodes]
+def addresses(made: Cluster) -> list[tuple[str, int]]:
+    return [(LOOPBACK, node.port) for node in made.nodes]
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -90,14 +91,21 @@ def test_each_redis_py_finds_the_leader(three: Cluster, version: str) -> None:
     eventually(lambda: found() == [str(three.leader().port), "2"], what=three.tails)
 
 
-def test_writes_go_on_with_the_next_leader_and_listeners_hear_of_it(three: Cluster) -> None:
-    old = three.leader()
-    follower = three.follower()
+@pytest.fixture
+def patient(tmp_path: Path) -> Iterator[Cluster]:
+    """Three nodes whose leader changes only when it is killed."""
+    with cluster(tmp_path, 3, *PATIENT) as made:
+        yield made
+
+
+def test_writes_go_on_with_the_next_leader_and_listeners_hear_of_it(patient: Cluster) -> None:
+    old = patient.leader()
+    follower = patient.follower()
     ears = follower.client().pubsub(ignore_subscribe_messages=True)
     ears.subscribe("+switch-master")
     assert ears.get_message(timeout=10) is None  # consumes the confirmation
 
-    sentinel = Sentinel(addresses(three), socket_timeout=5, decode_responses=True)
+    sentinel = Sentinel(addresses(patient), socket_timeout=5, decode_responses=True)
     master = sentinel.master_for("mymaster")
     done: list[int] = []
     over = threading.Event()
@@ -122,7 +130,7 @@ def test_writes_go_on_with_the_next_leader_and_listeners_hear_of_it(three: Clust
     finally:
         over.set()
         writer.join(30)
-    new = three.leader()
+    new = patient.leader()
     assert sentinel.discover_master("mymaster") == (LOOPBACK, new.port)
     told: Any = eventually(lambda: ears.get_message(timeout=1))
     assert told["data"] == f"mymaster {LOOPBACK} {old.port} {LOOPBACK} {new.port}"

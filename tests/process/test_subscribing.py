@@ -73,7 +73,7 @@ def test_all_nodes_hear_all_in_one_order_though_the_leader_dies(three: Cluster) 
     ears = [Ear(node, protocol) for node, protocol in zip(others, (2, 3), strict=True)]
     prefix = Ear(leader, 2)
     voices = [Voice(node) for node in others for _ in range(2)]
-    eventually(lambda: min(voice.answered for voice in voices) >= 50)
+    eventually(lambda: min(voice.answered for voice in voices) >= 50 and prefix.heard)
     leader.kill()
     answered = [voice.answered for voice in voices]
     eventually(lambda: all(v.answered > was + 50 for v, was in zip(voices, answered, strict=True)))
@@ -126,8 +126,13 @@ def test_a_node_that_starts_again_tells_nothing_twice(three: Cluster, is_killed:
         node.start()
         ear_client = eventually(lambda: node.client() if node.answers() else None)
         ear = ear_client.pubsub(ignore_subscribe_messages=True)
-        eventually(lambda: ear.subscribe("a") is None)
-        assert ear.get_message(timeout=10) is None
+
+        def subscribes() -> bool:
+            ear.subscribe("a")
+            assert ear.get_message(timeout=10) is None  # raises while the node still catches up
+            return True
+
+        eventually(subscribes, what=node.text)
         client.publish("a", "new")
         assert ear.get_message(timeout=10)["data"] == "new"
         ear.close()

@@ -152,6 +152,7 @@ def test_a_program_is_upgraded_node_by_node_and_halfway_back(
     first, second, third = nodes = three.nodes
     writer = Writer(nodes, "add sum", "price price:# 100", "stamp stamp:#", "leave leave:#")
     try:
+        writer.wait_for("price", 1)  # the log must hold a command of the handler that changes
         restart(second, programs["second"])
         assert "handler 'price' has changed since the log was written" in second.text()
         restart(first, programs["second"])
@@ -325,6 +326,8 @@ def test_a_member_of_another_version_than_the_leader_is_removed(
     leaving, staying = nodes[1 - leader], nodes[2]
 
     if made.leader() is not nodes[leader]:
+        for node in nodes[1:]:  # a restarted node cannot vote or take over at once
+            eventually(lambda node=node: node.info()["raft_ready"] == "1", what=made.tails)
         with staying.client() as client:
             assert client.execute_command("raft", "transfer", nodes[leader].nid)
         eventually(lambda: made.leader() is nodes[leader], what=made.tails)

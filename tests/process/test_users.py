@@ -50,6 +50,7 @@ def test_users_are_on_every_node_and_outlast_a_start(three: Cluster, tmp_path: P
     second.start()
     with eventually(lambda: second.client(username="app", password="pa55word")) as client:
         assert eventually(lambda: client.get("app:1")) == "1"
-    held = [path for path in tmp_path.rglob("*") if path.is_file()]
+    # The nodes still run, so a temporary file may be renamed between listing and reading it.
+    held = eventually(lambda: {p: p.read_bytes() for p in tmp_path.rglob("*") if p.is_file()})
     assert len(held) > 6
-    assert not [path for path in held if b"pa55word" in path.read_bytes()]
+    assert not [path for path, content in held.items() if b"pa55word" in content]

@@ -94,15 +94,16 @@ def test_an_element_wakes_who_waits_longest_on_any_node(three: Cluster) -> None:
 @pytest.mark.process
 def test_what_was_taken_for_a_client_that_is_gone_is_put_back(three: Cluster) -> None:
     first, second, _ = three.nodes
-    for _ in range(5):
+    for number in range(5):
+        key = f"left:{number}"  # an element that is put back late must not reach the next round
         gone = second.client()
-        gone.connection_pool.get_connection().send_command("BLPOP", "left", 0)
+        gone.connection_pool.get_connection().send_command("BLPOP", key, 0)
         waiting(second, 1)
         gone.close()
         with first.client() as client:
-            client.rpush("left", "a", "b")
-            eventually(lambda client=client: client.lrange("left", 0, -1) == ["a", "b"])
-            client.delete("left")
+            client.rpush(key, "a", "b")
+            eventually(lambda client=client, key=key: client.lrange(key, 0, -1) == ["a", "b"])
+            client.delete(key)
         waiting(second, 0)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import threading
 from typing import Any
 
@@ -15,10 +16,10 @@ EACH = 60  # increments per client
 
 def count_up(node: Node, name: str, done: list[str], enough: threading.Event) -> None:
     """Keep incrementing `n`, each time with a unique marker in the same transaction."""
-    number = 0
+    number, attempts = 0, itertools.count()
     with node.client(socket_timeout=10) as client:
         while number < EACH or not enough.is_set():
-            mark = f"{name}:{number}"
+            mark = f"{name}:{next(attempts)}"  # a failed attempt may have stored its marker
 
             def add_one(pipe: Any, mark: str = mark) -> None:
                 seen = int(pipe.get("n") or 0)
@@ -86,7 +87,7 @@ def test_no_increment_is_lost_when_the_leader_is_killed(three: Cluster) -> None:
             assert set(done) <= set(names)
             return int(client.get("n")), sorted(map(int, client.mget(names)))
 
+    three.wait_ready()
     for node in three.nodes:
-        eventually(lambda node=node: node.answers(), what=three.tails)
         total, seen = marks(node)
         assert seen == list(range(total)), "each value was seen by one increment"
