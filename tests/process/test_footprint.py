@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -37,6 +38,16 @@ def test_a_small_limit_is_available_for_data(client: Any) -> None:
     with pytest.raises(redis.OutOfMemoryError):
         client.set("more", "v")
     assert "of maxmemory" in client.execute_command("MEMORY", "DOCTOR")
+
+
+def test_closed_connections_free_their_memory_at_once(client: Any) -> None:
+    address = client.get_connection_kwargs()["host"], client.get_connection_kwargs()["port"]
+    before = client.info()["used_memory"]
+    for _ in range(1000):  # 3 MB if they were kept, and too few objects to start a collection
+        with socket.create_connection(address) as brief:
+            brief.sendall(b"GET key\r\n")
+            assert brief.recv(100) == b"$-1\r\n"
+    eventually(lambda: client.info()["used_memory"] < before + MIB)
 
 
 @pytest.mark.parametrize("value_bytes", [400, 4000], ids=["pools", "malloc"])

@@ -15,6 +15,7 @@ cdef Py_ssize_t TAKE_MAX, SMALL_OUTPUT_BYTES
 
 
 cdef class Connection(Origin):
+    cdef object __weakref__
     cdef public Front front
     cdef public object rows
     cdef public Parser parser

@@ -10,6 +10,7 @@ now forbidden is refused. A client is closed if its user is gone, or may not hea
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -54,10 +55,11 @@ class Identity(Caller):
         self.provisional: str | None = None  # its rules, if they may have been out of date
         self.proof: Proof | None = None  # that it is a node of another group
         self._permissions = permissions
-        self._connection = connection
+        # A cycle would keep closed connections in `used_memory` until the next collection.
+        self._connection: Any = weakref.ref(connection)
 
     def denial(self, command: Signature, words: Any) -> RaftException | None:
-        return self._permissions.check(self._connection, command, words)
+        return self._permissions.check(self._connection(), command, words)
 
 
 class Permissions:
