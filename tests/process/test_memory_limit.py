@@ -68,8 +68,8 @@ class Writer(threading.Thread):
                     pipe.execute()
                 self.highest = max(self.highest, share(node, self.most))
                 self.written += 1000
-            except redis.ResponseError as error:
-                self.refused += [str(error)] if str(error).startswith("OOM") else []
+            except redis.OutOfMemoryError as error:
+                self.refused.append(str(error))
             except (redis.RedisError, OSError):
                 continue  # it was killed, or there is no leader
 
@@ -101,7 +101,7 @@ def test_nodes_stay_below_their_limit_and_equal_when_the_leader_dies(three: Clus
         writer.is_over = True
         writer.join()
     assert not writer.refused, writer.refused[:3]
-    assert writer.highest < 1.05
+    assert writer.highest < 1.05 + 16 * MIB / most  # the bound in docs/operations.md
     leader.start()
     three.wait_ready()
     eventually(lambda: all(share(node, most) < 1 for node in three.nodes[:2]))

@@ -117,7 +117,10 @@ def test_pysyncobj_51_a_cluster_of_one_goes_on_while_it_grows(nodes: Callable[..
     with first.client() as client:
 
         def has_grown() -> bool:
-            assert client.incr("counter"), "no write fails while a node joins"
+            try:
+                client.incr("counter")
+            except redis.RedisError as error:  # `eventually` would try again
+                pytest.fail(f"a write failed while a node joined: {error!r}")
             return voters(first) == "1,2"
 
         eventually(has_grown, what=second.text)

@@ -106,7 +106,7 @@ def test_queued_and_waiting_commands_pass_the_gate_again(node, taboo):
     with node.client() as queued, node.client() as waiting:
         assert queued.ask("rpush from job", "multi", "set key 1") == [1, "OK", "QUEUED"]
         waiting.send("blpop key 0")
-        eventually(service(node).waits.count_parked)
+        eventually(lambda: node.in_loop(service(node).waits.count_parked))
         taboo.add("key")
         assert queued.ask("exec", "rename from key") == [["-ERR taboo"], "OK"]
         assert waiting.reply() == "-ERR taboo"

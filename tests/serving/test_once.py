@@ -164,7 +164,7 @@ def test_who_waits_gets_what_comes_once(node: FakeNode) -> None:
     line = one.once(1, "BLPOP queue 0")
     one.line.send(line)
     other.line.send(line)
-    eventually(lambda: service(node).waits.count_parked() == 2)
+    eventually(lambda: node.in_loop(service(node).waits.count_parked) == 2)
     entries = len(node.log.records)
     node.log.time_ms += SOON_MS + 1  # it is never late while its caller is connected
     with node.client() as client:

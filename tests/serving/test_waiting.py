@@ -98,7 +98,7 @@ def test_what_comes_while_an_answer_is_on_hold_is_not_missed(tmp_path: Path) -> 
 def test_a_caller_that_gives_up_takes_nothing(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         asked = node.request_async("BLPOP", "queue", 0)
-        eventually(lambda: service(node).waits.count_parked())
+        eventually(lambda: node.in_loop(service(node).waits.count_parked))
         asked.abandon()
         assert asked.get(60) is None
         early = node.request_async("BLPOP", "queue", 0)
