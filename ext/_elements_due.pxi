@@ -3,6 +3,7 @@
 cdef extern from "dict_ahead.h":
     enum: AHEAD_MAX
     void dict_ahead(PyObject* data, PyObject** keys, PyObject** found, int count, bint replaced)
+    void dict_pass_ahead(PyObject* data, Py_ssize_t place)
 
 
 cdef Py_ssize_t count_present(object data, list keys) except -1:
@@ -25,6 +26,7 @@ cdef bint skip_to(object data, Py_ssize_t* place, PyObject* wanted) noexcept:
     """Move `place` past a key of `data`. If it is not ahead, set `place` to -1 and return False."""
     cdef PyObject* key
     while place[0] >= 0 and PyDict_Next(data, place, &key, NULL):
+        dict_pass_ahead(<PyObject*> data, place[0])
         if key == wanted or (
             PyUnicode_CheckExact(key) and PyUnicode_CheckExact(wanted) and is_text(key, wanted)
         ):
@@ -46,6 +48,7 @@ def count_between(object data, object deadlines, low, high, /):
     need_dict(data)
     need_dict(deadlines)
     while PyDict_Next(deadlines, &place, &key, &deadline):
+        dict_pass_ahead(<PyObject*> deadlines, place)
         name, due = <object> key, <object> deadline
         if not low <= due <= high:
             continue
