@@ -20,8 +20,10 @@ def test_a_long_dump_holds_up_only_its_own_client(tmp_path, monkeypatch, databas
             assert client.ask(f"select {database}") == "OK"
             client.send("dump s", "xlen s")
             eventually(lambda: woken)
+            other.xadd("s", {"f": "late"}, id=251)
             assert other.xdel("s", 3, 250) == 2
+            assert other.xtrim("s", minid=111, approximate=False) == 109  # into the second block
             node.in_loop(wake)
             expected = b"$%d\r\n%b\r\n" % (len(at_once), at_once)
             assert client.file.read(len(expected)) == expected
-            assert client.reply() == 248
+            assert client.reply() == 140

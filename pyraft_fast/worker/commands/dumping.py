@@ -104,8 +104,7 @@ def is_long_dump(store: Store, words: Words) -> bool:
 
 
 def _dump_in_steps(store: Store, stream: Stream) -> Future:
-    blocks = [block[:] for block in stream.entries.blocks]  # the entries themselves never change
-    pieces = sealed_pieces(write_stream(freeze_head(stream), blocks, store.shift_ms))
+    pieces = sealed_pieces(write_stream(freeze_head(stream), stream.share_blocks(), store.shift_ms))
     payload, answer = BytesIO(), Future()
 
     def step() -> bool:

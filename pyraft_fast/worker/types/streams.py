@@ -107,7 +107,8 @@ class Stream:
     """Entries by id, and groups by name."""
 
     __slots__ = (
-        "added", "deleted_id", "entries", "groups", "last_id", "room", "room_bytes", "trail",
+        "_is_shared", "added", "deleted_id", "entries", "groups", "last_id", "room", "room_bytes",
+        "trail",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -118,6 +119,7 @@ class Stream:
         self.deleted_id = 0  # the highest id deleted; trimming does not count
         self.groups: dict[str, Group] = {}
         self.trail = 0  # a running hash of changes that the length and ends do not reveal
+        self._is_shared = False  # `share_blocks` has been called; local to this node
 
     def __len__(self) -> int:
         return self.entries.size
@@ -170,6 +172,7 @@ class Stream:
         blocks = self.entries.blocks
         if at == len(blocks) or blocks[at][place][0] != entry_id:
             return False
+        self._own(at)
         self.entries.take(at, place)
         if at == len(blocks):  # the last block is gone, and the one before was full
             self.room = 0
@@ -196,7 +199,7 @@ class Stream:
                 break
             if over < len(block):
                 if not whole:
-                    del block[:over]
+                    del self._own(gone)[:over]
                     removed += over
                 break
             removed += len(block)
@@ -262,6 +265,23 @@ class Stream:
         group.last_id = entries[-1][0]
 
     # Copies
+
+    def share_blocks(self) -> list[list[Entry]]:
+        """The blocks as they are now, for a reader that takes its time.
+
+        Copying a million entries would hold up the node. Only the last block can grow, so only it
+        is copied here. From now on, the others are copied before an entry is removed from them.
+        """
+        self._is_shared = True
+        blocks = self.entries.blocks
+        return [*blocks[:-1], blocks[-1][:]] if blocks else []
+
+    def _own(self, at: int) -> list[Entry]:
+        """Return block `at`, which may then be changed."""
+        blocks = self.entries.blocks
+        if self._is_shared:
+            blocks[at] = blocks[at][:]
+        return blocks[at]
 
     def copy(self) -> Stream:
         """A copy, with its groups."""
