@@ -18,6 +18,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyraft_fast._ranks import Ranks
+from pyraft_fast.machines import guard
 from pyraft_fast.worker.types import SortedSet
 from tests.fuzz.fuzz_ranks import SCORES, TAILS, difference, outcome
 from tests.twins import ranks_twin
@@ -290,6 +291,7 @@ def in_own_process(test: Callable[..., None]) -> Callable[..., None]:
     @functools.wraps(test)
     def forked(**arguments: Any) -> None:
         pytest.importorskip("_testcapi")
+        guard.uninstall()  # an earlier test's write leaves a hook that allocates on each new call
         child = multiprocessing.get_context("fork").Process(
             target=test, kwargs=arguments, daemon=True
         )
