@@ -30,7 +30,6 @@ class Readiness:
         self._reported: bool | None = None
         self._will_recheck = False
         self._holds_vote = False  # see "a restarted node" in `core.leases`
-        self._awaits_vote = False
 
     def why_not(self) -> str:
         """Return why the node is not ready, or "" if it is."""
@@ -109,19 +108,8 @@ class Readiness:
         self._target = max(status.get("commit", 0), status.get("leader_applied", 0))
         if shard.role.serving and shard.is_current and not self._is_confirmed:
             self._due, self._is_confirmed = self._target, True
-        self._await_vote(status.get("vote_hold_ms", 0))
+        self._holds_vote = status.get("vote_hold_ms", 0) > 0
         self.report()
-
-    def _await_vote(self, hold_ms: int) -> None:
-        """Ask again when the hold should be over, instead of waiting for the next second."""
-        self._holds_vote = hold_ms > 0
-        if self._holds_vote and self._is_confirmed and not self._awaits_vote:
-            self._awaits_vote = True
-            self._shard.loop.call_later(hold_ms / 1000, self._recheck_vote)
-
-    def _recheck_vote(self) -> None:
-        self._awaits_vote = False
-        self._shard.ask_status(self._take)
 
     def report(self) -> None:
         """Tell the other nodes if readiness has changed."""
@@ -138,4 +126,6 @@ class Readiness:
 
     def _recheck(self) -> None:
         self._will_recheck = False
+        if self._holds_vote:  # the next regular status may be a second away
+            self._shard.ask_status(self._take)
         self.report()
