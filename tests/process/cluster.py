@@ -10,6 +10,7 @@ import contextlib
 import fcntl
 import os
 import random
+import re
 import signal
 import socket
 import subprocess
@@ -125,6 +126,14 @@ def free_port() -> int:
     raise AssertionError("no two neighbouring free ports found")
 
 
+def with_ports(text: str, real: dict[str, int]) -> str:
+    """Replace the ports that a page names.
+
+    This takes one pass, because a real port such as 15020 may contain another one to replace.
+    """
+    return re.sub("|".join(real), lambda found: str(real[found[0]]), text)
+
+
 def children_of(pid: int) -> list[int]:
     """The pids of the direct children of a process (none when it is gone)."""
     found: list[int] = []
@@ -224,6 +233,10 @@ class Node:
     def answers(self) -> bool:
         with self.client() as client:
             return bool(client.ping())
+
+    def is_ready(self) -> bool:
+        """Whether it calls itself ready. It does not for an election timeout after a start."""
+        return self.info()["raft_ready"] == "1"
 
     def send(self, number: int) -> None:
         os.kill(self.pid, number)

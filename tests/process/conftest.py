@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.conftest import ROUND
-from tests.process.cluster import Cluster, Node, here
+from tests.process.cluster import PATIENT, Cluster, Node, cluster, here
 from tests.process.scene import SILENCE_SECONDS_MAX, Judged, Verdict
 
 
@@ -50,6 +50,13 @@ def three(tmp_path: Path) -> Iterator[Cluster]:
         yield made.start()
     finally:
         made.cleanup()
+
+
+@pytest.fixture
+def patient(tmp_path: Path) -> Iterator[Cluster]:
+    """Three running nodes that do not call an election after a brief silence."""
+    with cluster(tmp_path, 3, *PATIENT) as made:
+        yield made
 
 
 @pytest.fixture

@@ -7,26 +7,19 @@ import os
 import signal
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 import redis
 
 from pyraft_fast.limits import APPEND_BYTES_MAX, INFLIGHT_BYTES_MAX, KIB, MIB
-from tests.process.cluster import PATIENT, WAIT_SECONDS, Cluster, Node, cluster, eventually, here
+from tests.process.cluster import WAIT_SECONDS, Cluster, Node, cluster, eventually, here
 from tests.process.faults import LOG_KEPT_ENTRIES, stopped
 from tests.process.scene import ANSWER_SECONDS_MAX
 from tests.samples import THINK_SECONDS
 
 NO_MAJORITY = ("ClusterDownError:", "TryAgainError:", "UNCERTAIN")
-
-
-@pytest.fixture
-def patient(tmp_path: Path) -> Iterator[Cluster]:
-    """Three running nodes that do not call an election after a brief silence."""
-    with cluster(tmp_path, 3, *PATIENT) as three:
-        yield three
 
 
 class Writer(threading.Thread):
@@ -124,8 +117,8 @@ def test_kill_9_of_the_leader_under_load_loses_nothing(three: Cluster) -> None:
 
 
 def test_transfer_moves_leadership_to_who_is_named(patient: Cluster) -> None:
-    for node in patient.nodes:  # a node is not ready for an election timeout after its start
-        eventually(lambda n=node: n.info()["raft_ready"] == "1", what=patient.tails)
+    for node in patient.nodes:
+        eventually(node.is_ready, what=patient.tails)
     leader, follower = patient.leader(), patient.follower()
     load = Load(patient.nodes, each=1)
     load.goes_on(20, patient.tails)

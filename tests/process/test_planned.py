@@ -18,15 +18,7 @@ import redis
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.node import RaftNode
 from pyraft_fast.serving.process.stopping import SILENT_SECONDS
-from tests.process.cluster import (
-    PATIENT,
-    WAIT_SECONDS,
-    Cluster,
-    Node,
-    cluster,
-    eventually,
-    free_port,
-)
+from tests.process.cluster import WAIT_SECONDS, Cluster, Node, eventually, free_port
 from tests.samples import THINK_SECONDS, sample
 
 COUNTERS = 8  # clients per node, each with its own counter
@@ -152,21 +144,20 @@ def test_all_stop(three: Cluster) -> None:
     check(counters, three.nodes[0])
 
 
-def test_the_leadership_is_handed_over(tmp_path: Path) -> None:
+def test_the_leadership_is_handed_over(patient: Cluster) -> None:
     def transfer() -> None:
-        for node in three.nodes:  # a new node cannot take over at once
-            eventually(lambda n=node: n.info()["raft_ready"] == "1", what=three.tails)
+        for node in patient.nodes:
+            eventually(node.is_ready, what=patient.tails)
         for _ in range(3):
-            old = three.leader()
+            old = patient.leader()
             with old.client() as client:
                 client.get("key")  # like a transfer, a read needs a commit in the leader's term
                 assert client.execute_command("RAFT", "TRANSFER")
-            eventually(lambda o=old: three.leader() is not o)
+            eventually(lambda o=old: patient.leader() is not o)
 
-    with cluster(tmp_path, 3, *PATIENT) as three:  # a transfer ends after one election timeout
-        counters = counted(three.nodes, transfer)
-        assert sum(counter.refused for counter in counters) == 0
-        check(counters, three.nodes[0])
+    counters = counted(patient.nodes, transfer)
+    assert sum(counter.refused for counter in counters) == 0
+    check(counters, patient.nodes[0])
 
 
 @pytest.mark.parametrize("who", sample(1, ["leader", "follower"]))

@@ -20,7 +20,16 @@ from pyraft_fast.address import Address
 from pyraft_fast.consensus.dialing import Unreachable, ask
 from pyraft_fast.consensus.door import Who, make_door
 from pyraft_fast.settings import Settings
-from tests.process.cluster import LOOPBACK, ROOT, WAIT_SECONDS, Node, connect, eventually, free_port
+from tests.process.cluster import (
+    LOOPBACK,
+    ROOT,
+    WAIT_SECONDS,
+    Node,
+    connect,
+    eventually,
+    free_port,
+    with_ports,
+)
 from tests.test_deployment import unit
 
 DOCS = ROOT / "docs"
@@ -31,8 +40,7 @@ def test_each_command_on_the_page(tmp_path: Path) -> None:
     ports = {name: free_port() for name in ("6379", "5010", "5020", "5030", "8010", "8020", "8030")}
     text = "\n".join(BLOCKS)
     assert all(name in text for name in ports)
-    # One pass, because a free port such as 15020 may contain a number that is still to be replaced.
-    text = re.sub("|".join(ports), lambda found: str(ports[found[0]]), text)
+    text = with_ports(text, ports)
     for folder in ("here", "bin", "redis"):
         (tmp_path / folder).mkdir()
     (script,) = re.findall(
@@ -113,10 +121,10 @@ def test_a_new_secret_takes_effect_under_systemd_after_a_restart(node: Node) -> 
 
 def test_the_first_steps_when_something_is_wrong(node: Node) -> None:
     (text,) = re.findall(r"```sh\n(.*?)```", (DOCS / "troubleshooting.md").read_text(), re.DOTALL)
-    ports = {"5010": str(node.port), "8010": str(free_port())}
+    ports = {"5010": node.port, "8010": free_port()}
     node.start("--http", f":{ports['8010']}")
-    eventually(lambda: node.info()["raft_ready"] == "1", what=node.text)
-    text = re.sub("5010|8010", lambda found: ports[found[0]], text)
+    eventually(node.is_ready, what=node.text)
+    text = with_ports(text, ports)
     said = subprocess.check_output(["sh", "-ec", text], text=True, timeout=WAIT_SECONDS)
     assert "raft_role:leader" in said and said.endswith("OK\n") and "ERR" not in said
 

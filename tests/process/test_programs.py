@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.cluster import ROOT, eventually, free_port
+from tests.process.cluster import ROOT, eventually, free_port, with_ports
 
 BLOCKS = re.findall(r"```python\n(.*?)```", (ROOT / "docs/programs.md").read_text(), re.DOTALL)
 
@@ -23,9 +23,8 @@ def test_an_example_is_python(block: str) -> None:
 
 
 def test_the_shop_ships_whoever_leads(tmp_path: Path) -> None:
-    ports = {name: str(free_port()) for name in ("5010", "5020", "5030")}
-    # One pass, because a free port such as 15020 may contain a number that is still to be replaced.
-    text = re.sub("|".join(ports), lambda found: ports[found[0]], BLOCKS[0])
+    ports = {name: free_port() for name in ("5010", "5020", "5030")}
+    text = with_ports(BLOCKS[0], ports)
     (tmp_path / "shop.py").write_text(text)
     running: dict[str, subprocess.Popen[bytes]] = {}
 

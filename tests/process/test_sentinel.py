@@ -9,7 +9,6 @@ import shutil
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +16,7 @@ import pytest
 import redis
 from redis.sentinel import Sentinel
 
-from tests.process.cluster import LOOPBACK, PATIENT, Cluster, cluster, eventually
+from tests.process.cluster import LOOPBACK, Cluster, eventually
 from tests.process.test_clients import CLIENTS, VERSIONS
 
 MODULES = Path(sys.prefix) / "clients" / "node"
@@ -89,13 +88,6 @@ def test_each_redis_py_finds_the_leader(three: Cluster, version: str) -> None:
         return done.stdout.split()
 
     eventually(lambda: found() == [str(three.leader().port), "2"], what=three.tails)
-
-
-@pytest.fixture
-def patient(tmp_path: Path) -> Iterator[Cluster]:
-    """Three nodes whose leader changes only when it is killed."""
-    with cluster(tmp_path, 3, *PATIENT) as made:
-        yield made
 
 
 def test_writes_go_on_with_the_next_leader_and_listeners_hear_of_it(patient: Cluster) -> None:

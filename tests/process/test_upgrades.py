@@ -327,7 +327,7 @@ def test_a_member_of_another_version_than_the_leader_is_removed(
 
     if made.leader() is not nodes[leader]:
         for node in nodes[1:]:  # a restarted node cannot vote or take over at once
-            eventually(lambda node=node: node.info()["raft_ready"] == "1", what=made.tails)
+            eventually(node.is_ready, what=made.tails)
         with staying.client() as client:
             assert client.execute_command("raft", "transfer", nodes[leader].nid)
         eventually(lambda: made.leader() is nodes[leader], what=made.tails)

@@ -19,11 +19,14 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from pyraft_fast import _entry
 from pyraft_fast.errors import InvariantError
 from pyraft_fast.link.pipe import Ready, RoleFact
 from pyraft_fast.serving.process.engine import Engine
 from pyraft_fast.serving.process.service import Service
+from pyraft_fast.serving.replica import propose, reads
 from pyraft_fast.serving.replica.clocks import steady_ms
 from pyraft_fast.serving.replica.consensus_link import Events, Request
 from pyraft_fast.settings import Settings
@@ -426,6 +429,12 @@ def service(node: FakeNode) -> Service:
     found = node.engine._service
     assert found is not None
     return found
+
+
+def time_out_after(patch: pytest.MonkeyPatch, seconds: float) -> None:
+    """Shorten the time that reads and writes wait for their answers."""
+    for module in (propose, reads):
+        patch.setattr(module, "ANSWER_SECONDS", seconds)
 
 
 def eventually(condition: Callable[[], object]) -> None:

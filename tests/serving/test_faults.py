@@ -15,9 +15,9 @@ from pyraft_fast.errors import ClusterDown, TryAgain
 from pyraft_fast.link.pipe import RoleFact
 from pyraft_fast.serving.clients import calls
 from pyraft_fast.serving.process import engine
-from pyraft_fast.serving.replica import propose, reads
+from pyraft_fast.serving.replica import propose
 from pyraft_fast.serving.replica.bounds import bounds
-from tests.serving.fake import INCARNATION, FakeLog, FakeNode, running, service
+from tests.serving.fake import INCARNATION, FakeLog, FakeNode, running, service, time_out_after
 
 NO_LEADER = RoleFact("follower", 1, "", "", False)
 LEADER = RoleFact("leader", 2, "1", "127.0.0.1:1", True)
@@ -27,8 +27,7 @@ LEADER = RoleFact("leader", 2, "1", "127.0.0.1:1", True)
 def impatient() -> Iterator[None]:
     """Make commands time out after 0.2 s. Those that must succeed belong outside the block."""
     with pytest.MonkeyPatch.context() as patch:
-        for module in (propose, reads):
-            patch.setattr(module, "ANSWER_SECONDS", 0.2)
+        time_out_after(patch, 0.2)
         yield
 
 

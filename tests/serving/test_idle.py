@@ -14,10 +14,9 @@ import pytest
 
 from pyraft_fast.errors import RaftException
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving.replica import propose, reads
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.worker.idle import idle
-from tests.serving.fake import FakeLog, FakeNode, eventually, running, service
+from tests.serving.fake import FakeLog, FakeNode, eventually, running, service, time_out_after
 
 NO_LEADER = RoleFact("follower", 2, "", "", False)
 # Commands that change nothing once the ones before them have run, and their answers.
@@ -136,8 +135,7 @@ def test_what_a_node_that_stops_takes_for_idle_is_answered(
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SADD s a")
-        for module in (propose, reads):
-            monkeypatch.setattr(module, "ANSWER_SECONDS", 0.2)
+        time_out_after(monkeypatch, 0.2)
         look_again(node)
         log.answer_reads = False
         client.send("SADD s b", "GET k", "SADD s c")
@@ -224,8 +222,7 @@ def test_behind_own_writes_that_are_under_way(tmp_path: Path) -> None:
 def test_without_a_leader_it_is_refused_for_certain(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for module in (propose, reads):
-        monkeypatch.setattr(module, "ANSWER_SECONDS", 0.2)
+    time_out_after(monkeypatch, 0.2)
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SETNX k 1")

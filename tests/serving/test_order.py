@@ -13,11 +13,11 @@ import pytest
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving.replica import propose, reads
+from pyraft_fast.serving.replica import reads
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.settings import Settings
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet
-from tests.serving.fake import FakeLog, FakeNode, eventually, running, service
+from tests.serving.fake import FakeLog, FakeNode, eventually, running, service, time_out_after
 
 NO_LEADER = RoleFact("follower", 2, "", "", False)
 
@@ -142,8 +142,7 @@ def test_a_read_behind_a_younger_write_is_answered(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The read's group may end before that write does. It then waits its turn, but not forever."""
-    for module in (propose, reads):
-        monkeypatch.setattr(module, "ANSWER_SECONDS", 0.4)
+    time_out_after(monkeypatch, 0.4)
     monkeypatch.setattr(reads, "GATHER_SECONDS", 0.3)  # late enough for one group
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as older, node.client() as client:

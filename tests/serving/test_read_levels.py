@@ -12,9 +12,17 @@ from pyraft_fast.errors import ConfigError
 from pyraft_fast.limits import READ_AGE_MS_MAX
 from pyraft_fast.link.pipe import RoleFact
 from pyraft_fast.read_level import ReadLevel, parse_level
-from pyraft_fast.serving.replica import propose, reads
+from pyraft_fast.serving.replica import reads
 from pyraft_fast.serving.replica.reads import ReadQueue
-from tests.serving.fake import Client, FakeLog, FakeNode, eventually, running, service
+from tests.serving.fake import (
+    Client,
+    FakeLog,
+    FakeNode,
+    eventually,
+    running,
+    service,
+    time_out_after,
+)
 
 NO_LEADER = RoleFact("candidate", 2, "", "", False)
 LEADER = RoleFact("leader", 2, "1", "127.0.0.1:1", True)
@@ -348,8 +356,7 @@ def test_a_round_whose_index_is_not_applied_makes_nothing_fresh(tmp_path: Path) 
 def test_a_round_that_was_given_up_makes_nothing_fresh(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for module in (propose, reads):
-        monkeypatch.setattr(module, "ANSWER_SECONDS", 0.1)
+    time_out_after(monkeypatch, 0.1)
     log = FakeLog()
     log.answer_reads = False
     with running(tmp_path, log, reads="max-age:60000") as node, node.client() as client:
@@ -376,8 +383,7 @@ def test_without_a_leader_reads_go_on_for_their_age_and_are_refused_then(
         assert client.ask("GET k") == "1"
         clock.pass_ms(1)
         with monkeypatch.context() as patch:  # only for the read that is meant to time out
-            for module in (propose, reads):
-                patch.setattr(module, "ANSWER_SECONDS", 0.1)
+            time_out_after(patch, 0.1)
             assert client.ask("GET k").startswith("-CLUSTERDOWN")
         log.role = LEADER
         node.in_loop(lambda: node.consensus().events.role(LEADER))

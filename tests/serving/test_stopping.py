@@ -13,8 +13,8 @@ import pytest
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.link.pipe import RoleFact
 from pyraft_fast.serving.process.stopping import QUIET_SECONDS
-from pyraft_fast.serving.replica import propose, reads
-from tests.serving.fake import FakeLog, FakeNode, eventually, running, service
+from pyraft_fast.serving.replica import propose
+from tests.serving.fake import FakeLog, FakeNode, eventually, running, service, time_out_after
 
 REFUSED = "-TRYAGAIN the node is stopping; the command was not executed"
 NO_LEADER = RoleFact("follower", 2, "", "", False)
@@ -100,8 +100,7 @@ def test_what_nobody_can_be_sent_is_refused_at_once(tmp_path: Path) -> None:
 def test_a_stop_ends_though_nothing_is_answered(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for module in (propose, reads):
-        monkeypatch.setattr(module, "ANSWER_SECONDS", 0.3)
+    time_out_after(monkeypatch, 0.3)
     log = FakeLog()
     log.commit = log.answer_reads = False
     with running(tmp_path, log) as node, node.client() as writer, node.client() as reader:
