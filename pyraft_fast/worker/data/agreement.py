@@ -24,7 +24,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 
-LEVEL: Final = 3  # the highest level that this release supports
+LEVEL: Final = 4  # the highest level that this release supports
 # Entries that change the agreement carry this worker offset. Clients cannot send them: port + 1 is
 # reserved for traffic between nodes, so no worker has this offset.
 SYSTEM_OFFSET: Final = 1
