@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import signal
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from types import FrameType
 from typing import Final, TextIO
 
@@ -22,13 +22,15 @@ from pyraft_fast.moving.connecting import (
 from pyraft_fast.moving.deadlines import clock_warning
 from pyraft_fast.moving.files import copy_file
 from pyraft_fast.moving.progress import Progress
-from pyraft_fast.moving.rounds import Copier, Count
+from pyraft_fast.moving.rounds import Copier, Count, Others
 from pyraft_fast.moving.source import PASSWORD_VARIABLE, Source, is_url, read_url
 from pyraft_fast.moving.target import Target
 
 REFUSALS_SHOWN: Final = 1000
 PAUSE_SECONDS: Final = 1.0  # between rounds; longer if the last round took longer
 LOOK_SECONDS: Final = 0.05
+DELETE_DELAY_SECONDS: Final = 5  # time to press Ctrl-C before --delete removes anything
+EXAMPLES_SHOWN: Final = 3
 DESCRIPTION: Final = """\
 Copy keys, their deadlines and functions into a running cluster. The source is a running Redis or
 Valkey, an RDB file, an AOF file or folder, or a backup. Files may be gzipped. Keys with the same
@@ -68,7 +70,7 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
             with Source(named._replace(password=password)) as source:
                 if warning := clock_warning(source, target.client(0)):
                     warn(warning)
-                removed = _copy_server(source, target, args, progress)
+                removed = _copy_server(source, target, args, progress, warn)
         else:
             removed = 0
             copy_file(args.source, target, progress.show, warn)
@@ -97,7 +99,8 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--delete",
         action="store_true",
-        help="remove keys that the source lacks, in the databases that it uses",
+        help="remove keys that the source lacks, in the databases that it uses; keys of other "
+        "masters of a Redis Cluster are kept",
     )
     parser.add_argument(
         "--source-password-file",
@@ -129,7 +132,11 @@ class Switch:
 
 
 def _copy_server(
-    source: Source, target: Target, args: argparse.Namespace, progress: Progress
+    source: Source,
+    target: Target,
+    args: argparse.Namespace,
+    progress: Progress,
+    warn: Callable[[str], None],
 ) -> int:
     """Copy a running server, and return the number of keys removed."""
 
@@ -139,7 +146,7 @@ def _copy_server(
     copier = Copier(source, target, looked)
     removed = _round(copier, progress)[0].removed
     if args.delete:
-        removed += copier.remove_others()
+        removed += _remove_others(copier.find_others(), target, progress, warn)
     if not args.follow:
         return removed
     switch = Switch()
@@ -152,6 +159,25 @@ def _copy_server(
         count, seconds = _round(copier, progress)
         removed += count.removed
     return removed
+
+
+def _remove_others(
+    others: Others, target: Target, progress: Progress, warn: Callable[[str], None]
+) -> int:
+    """Say which keys `--delete` is about to remove, remove them, and return their number."""
+    if others.unknown:
+        warn(f"keeping {others.unknown:,} keys that belong to other masters or are not readable")
+    if not others.absent:
+        return 0
+    examples = ", ".join(f"{key!r:.60}" for _, key in others.absent[:EXAMPLES_SHOWN])
+    warn(f"removing {len(others.absent):,} keys that the source lacks, such as {examples}")
+    if progress.is_watched:
+        progress.say(f"To keep them, press Ctrl-C within {DELETE_DELAY_SECONDS} seconds.")
+        time.sleep(DELETE_DELAY_SECONDS)
+    for database, key in others.absent:
+        target.send(database, ["DEL", key])
+    target.flush()
+    return len(others.absent)
 
 
 def _round(copier: Copier, progress: Progress) -> tuple[Count, float]:

@@ -25,6 +25,11 @@ class Progress:
     def __exit__(self, *_: object) -> None:
         self.clear()
 
+    @property
+    def is_watched(self) -> bool:
+        """Whether the output goes to a terminal."""
+        return self._err is not None
+
     def show(self, text: str, done: float = 0, total: float = 0) -> None:
         """Update the line. It includes a bar if the total is known."""
         now = time.monotonic()

@@ -2,6 +2,9 @@
 
 Each round reads every key of the source. It sends the keys whose deadline or DUMP checksum has
 changed since the previous round, and removes those that have disappeared.
+
+A key is removed only if the source answers EXISTS with 0. SCAN alone proves nothing: a master of a
+Redis Cluster lists only its own keys, and answers MOVED or ASK for the others.
 """
 
 from __future__ import annotations
@@ -13,10 +16,9 @@ from pyraft_fast.errors import CommandError, ReplyError
 from pyraft_fast.limits import MIB
 from pyraft_fast.moving.deadlines import GONE, Deadlines
 from pyraft_fast.moving.source import Source
-from pyraft_fast.moving.target import Target
+from pyraft_fast.moving.target import SCAN_COUNT, STAGING_SUFFIX, Target
 from pyraft_fast.rdb.payload import CHECK_BYTES, FOOTER_BYTES, seal
 
-SCAN_COUNT: Final = 1000
 ASKED_MAX: Final = 500  # keys per pipeline
 ASKED_BYTES: Final = 4 * MIB  # the target size of a pipeline's replies
 RESENT_BYTES_MAX: Final = 4096  # larger values are not sent again just for a new deadline
@@ -28,6 +30,13 @@ class Count(NamedTuple):
     keys: int
     sent: int
     removed: int
+
+
+class Others(NamedTuple):
+    """The cluster's keys that a round did not copy."""
+
+    absent: list[tuple[int, str]]  # the database and name of each key that the source lacks
+    unknown: int  # how many belong to other masters, or are hidden from the source's user
 
 
 class Seen:
@@ -74,9 +83,7 @@ class Copier:
         total, done, removed = sum(databases.values()), 0, 0
         self._sent = 0
         for database in sorted({*databases, *self._seen}):
-            if database != self._selected:  # Redis Cluster has one database and rejects SELECT
-                self._source.ask("SELECT", database)
-                self._selected = database
+            self._select(database)
             before, now = self._seen.get(database, Seen()), Seen()
             for keys in self._keys():
                 fresh = [key for key in keys if key not in now.checks]  # SCAN can repeat keys
@@ -85,34 +92,56 @@ class Copier:
                     self._copy(database, some, before, now)
                     done += len(some)
                     self._looked(done, total)
-            for key in before.checks:  # not seen in this round
-                self._target.send(database, ["DEL", key])
-                removed += 1
+            removed += self._remove_vanished(database, before, now)
             self._seen[database] = now
         self._copy_functions()
         self._target.flush()
         return Count(done, self._sent, removed)
 
-    def remove_others(self) -> int:
-        """Remove the cluster's keys that the source did not have in the last round.
+    def _select(self, database: int) -> None:
+        if database != self._selected:  # Redis Cluster has one database and rejects SELECT
+            self._source.ask("SELECT", database)
+            self._selected = database
+
+    def _remove_vanished(self, database: int, before: Seen, now: Seen) -> int:
+        """Remove the keys that are left in `before` and were deleted. Returns how many."""
+        removed = 0
+        for key, answer in self._exist(list(before.checks)):
+            if answer == 0:
+                self._target.send(database, ["DEL", key])
+                removed += 1
+            elif not _is_elsewhere(answer):
+                now.note(key, before.checks[key], before.ends.get(key, 0))  # ask again next time
+                if isinstance(answer, ReplyError):
+                    self._target.refuse(database, key, f"the source answers {answer}")
+        return removed
+
+    def _exist(self, keys: list[str]) -> Iterator[tuple[str, Any]]:
+        """Yield each key with the source's answer to EXISTS, which may be an error."""
+        for begin in range(0, len(keys), ASKED_MAX):
+            some = keys[begin : begin + ASKED_MAX]
+            answers = list(self._source.ask_all([["EXISTS", key] for key in some]))
+            yield from zip(some, answers, strict=True)
+
+    def find_others(self) -> Others:
+        """Find the cluster's keys that the source does not have. Call it after a round.
 
         Raises CommandError if the source was empty, which is usually a mistake.
         """
         if not any(seen.checks for seen in self._seen.values()):
             raise CommandError(f"{self._source.place} has no keys, so none are removed here")
-        removed = 0
+        absent: list[tuple[int, str]] = []
+        unknown = 0
         for database, seen in self._seen.items():
-            others = []
-            for client in self._target.each_group(database):
-                cursor = None
-                while cursor != "0":
-                    cursor, keys = client.command("SCAN", cursor or 0, "COUNT", SCAN_COUNT)
-                    others += [key for key in keys if key not in seen.checks]
-            for key in others:
-                self._target.send(database, ["DEL", key])
-            removed += len(others)
-        self._target.flush()
-        return removed
+            self._select(database)
+            for keys in self._target.scan(database):
+                # A staging key belongs to another import that is running, and expires by itself.
+                unseen = [k for k in keys if k not in seen.checks and STAGING_SUFFIX not in k]
+                for key, answer in self._exist(unseen):
+                    if answer == 0:
+                        absent.append((database, key))
+                    unknown += isinstance(answer, ReplyError)
+        return Others(list(dict.fromkeys(absent)), unknown)
 
     def _databases(self) -> dict[int, int]:
         """Return the key count of each database to copy."""
@@ -167,6 +196,11 @@ class Copier:
             if payload != self._functions:
                 self._target.put_functions(seal([payload[:-FOOTER_BYTES]]))  # as version 10
             self._functions = payload
+
+
+def _is_elsewhere(answer: Any) -> bool:
+    """Whether the source says that another master of its cluster has the key's slot."""
+    return isinstance(answer, ReplyError) and str(answer).startswith("MOVED ")
 
 
 def _text(data: Any) -> str:

@@ -26,6 +26,7 @@ FUNCTIONS: Final = "(functions)"  # stands in for a key in the list of refusals
 STAGING_SUFFIX: Final = ":pyraft-fast-import"
 STAGING_MS: Final = 3_600_000  # an interrupted import's half-built key expires after this
 BUILD_ATTEMPTS: Final = 3
+SCAN_COUNT: Final = 1000
 
 
 class Target:
@@ -65,6 +66,14 @@ class Target:
         for group in groups:
             with Batches(self._members, database=database, group=group, **self._options) as client:
                 yield client
+
+    def scan(self, database: int) -> Iterator[list[str]]:
+        """Yield the keys that the cluster has in a database, some at a time."""
+        for client in self.each_group(database):
+            cursor = None
+            while cursor != "0":
+                cursor, keys = client.command("SCAN", cursor or 0, "COUNT", SCAN_COUNT)
+                yield keys
 
     def check_databases(self, databases: Iterable[int]) -> None:
         """Raise RaftException unless the cluster is reachable and has all these databases."""

@@ -10,12 +10,16 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 import redis
 
+from pyraft_fast.moving.rounds import Copier
+from pyraft_fast.moving.source import Source, read_url
+from pyraft_fast.moving.target import Target
 from tests.certificates import Authority
 from tests.process.cluster import (
     LOOPBACK,
@@ -47,9 +51,15 @@ def run(*words: str, status: int = 0, **options: Any) -> str:
 @pytest.fixture
 def source(tmp_path: Path) -> Iterator[redis.Redis]:
     """A redis-server, with its files in `redis`."""
+    with redis_server(tmp_path / "redis") as client:
+        yield client
+
+
+@contextlib.contextmanager
+def redis_server(folder: Path, *flags: str) -> Iterator[redis.Redis]:
     program = shutil.which("redis-server")
     assert program is not None, "redis-server is not installed"
-    port, folder = free_port(), tmp_path / "redis"
+    port = free_port()
     folder.mkdir()
     process = subprocess.Popen(
         [
@@ -64,6 +74,7 @@ def source(tmp_path: Path) -> Iterator[redis.Redis]:
             str(folder),
             "--enable-debug-command",
             "local",
+            *flags,
         ],
         stdout=subprocess.DEVNULL,
     )
@@ -212,7 +223,8 @@ def test_what_is_not_taken_over_is_named(tmp_path: Path, source: redis.Redis, no
     assert ours.mget("a", "mine") == ["new", "1"]
     assert ours.fcall("f", 0) == 7
     assert node.client(password="sesame", db=1).get("b") == "1"
-    run("import", url(source, "/0"), *there, "--delete", env=env)
+    said = run("import", url(source, "/0"), *there, "--delete", env=env)
+    assert "removing 1 keys that the source lacks, such as 'mine'" in said
     assert ours.keys() == ["a"]
     source.flushall()
     assert "has no keys" in run("import", url(source), *there, "--delete", status=1, env=env)
@@ -228,6 +240,53 @@ def test_what_is_not_taken_over_is_named(tmp_path: Path, source: redis.Redis, no
     assert "is a Redis file" in run("restore", saved, "-i", "9", status=1, cwd=tmp_path)
     cut.write_bytes((tmp_path / "redis" / "dump.rdb").read_bytes()[:-3])
     assert f"{cut} is damaged or truncated" in run("import", str(cut), *there, status=1, env=env)
+
+
+def test_import_removes_only_keys_that_the_master_answers_for(tmp_path: Path, node: Node) -> None:
+    node.start()
+    buses = [free_port(), free_port()]
+    flags = ("--cluster-enabled", "yes", "--cluster-port")
+    with (
+        redis_server(tmp_path / "one", *flags, str(buses[0])) as one,
+        redis_server(tmp_path / "two", *flags, str(buses[1])) as two,
+        Source(read_url(url(one))) as source,
+        Target(node.addr, {}) as target,
+    ):
+        one.execute_command("CLUSTER ADDSLOTSRANGE", 0, 8191)  # has {b} and {f}
+        two.execute_command("CLUSTER ADDSLOTSRANGE", 8192, 16383)  # has {a}
+        one.execute_command("CLUSTER MEET", LOOPBACK, port_of(two), buses[1])
+        for key, master in (("{b}1", one), ("{b}2", one), ("{f}", one), ("{a}", two)):
+            eventually(partial(master.set, key, 1))
+        eventually(node.answers)
+        ours = node.client()
+        ours.mset({"{a}": 1, "{b}stale": 1})
+        said = run("import", url(one), "--to", node.addr, "--delete")
+        assert "keeping 1 keys that belong to other masters" in said
+        assert sorted(ours.keys()) == ["{a}", "{b}1", "{b}2", "{f}"]
+
+        copier = Copier(source, target, lambda done, total: None)
+        copier.round()
+        one.delete("{b}2")
+        slot = one.execute_command("CLUSTER KEYSLOT", "{f}")
+        ids = [master.execute_command("CLUSTER MYID") for master in (one, two)]
+        two.execute_command("CLUSTER SETSLOT", slot, "IMPORTING", ids[0])
+        one.execute_command("CLUSTER SETSLOT", slot, "MIGRATING", ids[1])
+        one.migrate(LOOPBACK, port_of(two), ["{f}"], 0, 10_000)
+        assert copier.round().removed == 1
+        assert sorted(ours.keys()) == ["{a}", "{b}1", "{f}"]
+
+
+def test_delete_keeps_keys_that_the_source_user_cannot_read(
+    source: redis.Redis, node: Node
+) -> None:
+    node.start()
+    source.mset({"open": 1, "secret": 1})
+    source.execute_command("ACL SETUSER", "narrow", "on", ">word", "~open*", "+@all")
+    eventually(node.answers)
+    node.client().mset({"secret": 1, "opened": 1})
+    address = url(source).replace("//", "//narrow:word@")
+    run("import", address, "--to", node.addr, "--delete", status=1)
+    assert sorted(node.client().keys()) == ["open", "secret"]
 
 
 @pytest.mark.parametrize("preamble", ["yes", "no"])
