@@ -47,6 +47,7 @@ from pyraft_fast.node import RaftNode
 from pyraft_fast.passwords import trim
 from pyraft_fast.settings import SETTINGS, Setting, Settings
 from pyraft_fast.storage import names
+from pyraft_fast.storage.manifest import forget_log
 from pyraft_fast.version import VERSION
 from pyraft_fast.worker.idle import idle
 from pyraft_fast.worker.versions import version
@@ -310,7 +311,17 @@ def node_of(
     node.args = args
     if args.load:
         node.load(args.load)
+        if node.settings.load and _is_own_snapshot(args.load, node.settings):
+            forget_log(node.settings.folder, node.settings.nid)
     return node
+
+
+def _is_own_snapshot(path: str, settings: Settings) -> bool:
+    """Whether `-l` names one of the node's snapshots, and not a backup of an earlier cluster."""
+    folder, name = os.path.split(os.path.realpath(path))
+    return folder == os.path.realpath(settings.folder) and bool(
+        names.snapshots([name], settings.nid)
+    )
 
 
 class _Front(ModuleType):

@@ -26,6 +26,7 @@ from pyraft_fast.link.policy import run_as_batch
 from pyraft_fast.link.ring import clear, wake
 from pyraft_fast.link.spawn import Ends, take_ends
 from pyraft_fast.settings import Settings
+from pyraft_fast.storage.lock import HeldLock
 
 GC_THRESHOLDS: Final = (100_000, 20, 100)  # collect rarely: little here forms cycles
 
@@ -52,13 +53,15 @@ class Process:
         await watch_parent(self._parent_pid)
 
     def _start(self, settings: dict[str, object]) -> Node:
+        given = Settings.from_serving(settings)
         node = Node(
-            Settings.from_serving(settings),
+            given,
             self._parent,
             self._ends.ring,
             self._ends.slot,
             partial(wake, self._ends.to_serving),
             random.Random(int.from_bytes(os.urandom(16), "little")),
+            HeldLock(given.folder, given.nid, self._ends.lock_fd),
         )
         self._node = node
         self._spawn(self._serve(node))

@@ -187,6 +187,10 @@ class LogWriter:
         if self._group is None:
             self._advance()
 
+    def halt(self) -> None:
+        """Start no more jobs, so that this node acknowledges nothing more."""
+        self._is_stopped = self._is_lost = True
+
     def stats(self) -> WalStats:
         """Counts for INFO."""
         mean = self._fsync_us_sum // self._fsyncs if self._fsyncs else 0
@@ -372,7 +376,7 @@ class LogWriter:
 
     def _fail(self, error: BaseException) -> None:
         """Stop running and reporting jobs."""
-        self._is_stopped = self._is_lost = True
+        self.halt()
         self._on_error(error)
 
     def _count_group(self) -> None:

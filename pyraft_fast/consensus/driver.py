@@ -98,7 +98,7 @@ class Driver:
         self._server = parts.server
         self._loop = asyncio.get_running_loop()
         self.sender = SnapshotSender(
-            host, self._links.send, parts.pool, self._snapshot_ended, self._snapshot_damaged
+            host, self._links.send, parts.pool, self._snapshot_ended, self.snapshot_damaged
         )
         self.receiver = SnapshotReceiver(
             host, self._links.send, parts.pool, parts.folder, self._snapshot_received,
@@ -567,7 +567,7 @@ class Driver:
         try:
             self.sender.start(nid, self.snapshot)
         except StorageError as error:
-            self._snapshot_damaged(self.snapshot.path, error)
+            self.snapshot_damaged(self.snapshot.path, error)
             self._snapshot_ended(nid, False)
 
     def _snapshot_ended(self, nid: str, ok: bool) -> None:
@@ -577,8 +577,14 @@ class Driver:
         else:
             self._loop.call_later(SNAPSHOT_AGAIN_SECONDS, self._snapshot_over, nid, ok)
 
-    def _snapshot_damaged(self, path: str, error: BaseException) -> None:
-        if self.snapshot is not None and self.snapshot.path == path:  # older ones do not matter
+    @property
+    def lacks_snapshot(self) -> bool:
+        """Whether the newest snapshot is damaged or gone."""
+        return self.snapshot is not None and self.snapshot.path == self._damaged
+
+    def snapshot_damaged(self, path: str, error: BaseException) -> None:
+        """Stop relying on a snapshot. Only the newest one matters."""
+        if self.snapshot is not None and self.snapshot.path == path != self._damaged:
             self._host.log(logging.ERROR, f"{error}; a new one will be written")
             self._damaged = path
 

@@ -253,16 +253,22 @@ class Joiner:
         if entry not in self._ensemble and len(self._ensemble) < MEMBERS_MAX:
             self._ensemble.append(entry)
 
-    async def run(self) -> Join | Found:
+    async def run(self, refusal: StartError | None = None) -> Join | Found:
         """Return Join once a cluster has accepted this node, or Found if it should create one.
 
-        Raises StartError if a cluster refuses it permanently.
+        Raises StartError if a cluster refuses it permanently. A node that must not take part in
+        creating a cluster passes `refusal`, which is raised once all listed nodes turn out to be
+        new. It keeps its list to itself, so that they cannot create one either.
         """
         while True:
             answers, given = await self._ask_all()
             groups = sorted(self._groups)
             listing = listing_of(self._me, answers)
             is_counted = bool(self._expect or not groups) and len(listing) >= self._expect
+            if refusal is not None:
+                if is_counted and listing and not any(a and a.cluster for a in answers.values()):
+                    raise refusal
+                is_counted = False
             names = tuple(sorted(self._names))
             self._me = self._me._replace(listing=listing if is_counted else (), names=names)
             self._compare_backups(answers)

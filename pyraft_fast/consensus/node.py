@@ -25,6 +25,7 @@ from pyraft_fast.consensus.digests import send_note
 from pyraft_fast.consensus.diskwork import ALWAYS, Call, LogWriter
 from pyraft_fast.consensus.door import Who, make_door
 from pyraft_fast.consensus.driver import Driver, Parts
+from pyraft_fast.consensus.file_watch import FileWatch
 from pyraft_fast.consensus.frames import Fields
 from pyraft_fast.consensus.identity import (
     ENDLESS,
@@ -60,9 +61,11 @@ from pyraft_fast.errors import (
     TryAgain,
 )
 from pyraft_fast.settings import Settings
+from pyraft_fast.storage.lock import HeldLock
 
 HANDOVER_SECONDS_MAX: Final = 0.9
 DISK_STOP_SECONDS_MAX: Final = 0.25
+LAST_CHECK_SECONDS_MAX: Final = 1.0  # for writing back log files that were removed just now
 
 
 class Parent(Serving, Protocol):
@@ -100,8 +103,11 @@ class Node:
         slot: Slot,
         wake_serving: Callable[[], None],
         rng: random.Random,
+        lock: HeldLock | None = None,
     ) -> None:
         self._settings = settings
+        self._lock = lock
+        self._watch: FileWatch | None = None
         self._parent = parent
         self._rng = rng
         self._slot = slot
@@ -143,6 +149,10 @@ class Node:
         recovered = await loop.run_in_executor(None, recovery.open_log, settings, found, start)
         self._run(recovered)
         if self._driver is not None:
+            self._watch = FileWatch(
+                self._driver, recovered.wal, settings.folder, settings.nid, self._lock
+            )
+            self._spawn(self._watch.run())
             if settings.replace_after_seconds:
                 seconds = settings.replace_after_seconds
                 self._spawn(replace_silent(self._driver.raft, self, seconds))
@@ -155,7 +165,12 @@ class Node:
         self._identity = self._identity._replace(incarnation=incarnation)
         loop = asyncio.get_running_loop()
         data = ", with the data of its backup" if settings.load else ""
+        lost = await loop.run_in_executor(None, recovery.lost_log, settings)
+        if self._lock is not None and not self._lock.is_in_place:  # this process was restarted
+            raise StartError(f"the files in {settings.folder} were removed while the node ran")
         if not settings.others:
+            if lost:
+                raise recovery.refuse_founding(lost)
             if settings.observer:
                 raise StartError(
                     "a node without a vote cannot found a cluster: name a member of one with -e"
@@ -170,7 +185,9 @@ class Node:
         joiner = self._joiner = Joiner(
             self._identity, settings, self._rng, self.log, door=self.door
         )
-        verdict = await joiner.run()
+        if lost:
+            self.log(logging.WARNING, f"{lost}; it will get the data from the other nodes")
+        verdict = await joiner.run(recovery.refuse_founding(lost) if lost else None)
         if isinstance(verdict, Found):
             count = verdict.voters
             self.log(logging.INFO, f"founding cluster {cluster:016x} for {count} nodes{data}")
@@ -358,6 +375,7 @@ class Node:
         """Hand over leadership if this node has it, and disconnect from the others."""
         self._is_ending = True
         driver = self._driver
+        checking = None if self._watch is None else self._spawn(self._watch.check())
         if hands_over and driver is not None and driver.raft.role == Role.LEADER:
             try:
                 await self._control.hand_over(HANDOVER_SECONDS_MAX)
@@ -369,11 +387,13 @@ class Node:
             driver.rest()
             while not driver.is_published:
                 await driver.changed()
+        if checking is not None:
+            await asyncio.wait([checking], timeout=LAST_CHECK_SECONDS_MAX)
 
     async def shut_down(self) -> None:
         """Leave, and finish pending disk writes.
 
-        Takes at most about 1.5 s, or 0.25 s after `leave`.
+        Takes at most about 2.5 s, or 0.25 s after `leave`.
         """
         if not self._is_ending:
             await self._leave(True)
@@ -569,10 +589,11 @@ class Node:
         if self._driver is not None:
             self._driver.wake()
 
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._task_ended)
+        return task
 
     def _task_ended(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)

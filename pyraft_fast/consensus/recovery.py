@@ -11,7 +11,7 @@ from __future__ import annotations
 import contextlib
 import os
 import time
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from pyraft_fast import _entry
 from pyraft_fast.consensus.snapshots import SnapshotFile
@@ -24,8 +24,11 @@ from pyraft_fast.settings import Settings
 from pyraft_fast.storage import names
 from pyraft_fast.storage import snapshot as snapshots
 from pyraft_fast.storage.disk import OS_DISK, failed
+from pyraft_fast.storage.manifest import check_log_end, remains
 from pyraft_fast.storage.segments import Identity as LogIdentity
 from pyraft_fast.storage.segments import is_blank
+
+REMAINS_SHOWN: Final = 3
 
 
 class Found(NamedTuple):
@@ -57,6 +60,7 @@ class Recovered(NamedTuple):
 
 def scan_folder(settings: Settings) -> Found:
     """See whether the folder holds a log and a snapshot. Raises StorageError, StartError."""
+    check_log_end(settings.folder, settings.nid)
     log = Wal.identity(settings.folder, settings.nid)
     if log is None and settings.load:
         return Found(None, _backup(settings), 0, [])
@@ -67,11 +71,31 @@ def scan_folder(settings: Settings) -> Found:
         cluster = newest.meta.cluster
     if log is None and snapshot is not None:
         raise StartError(
-            f"{settings.folder} holds the snapshot {os.path.basename(snapshot.path)} but no log; "
-            f"start with -l {snapshot.path} to found a new cluster from it, "
-            "or move it away to join one"
+            f"{settings.folder} holds the snapshot {os.path.basename(snapshot.path)} but no log. "
+            f"Put the raft_*.log files back, start with -l {snapshot.path} to found a new cluster "
+            "from the snapshot, or empty the folder to join one"
         )
     return Found(log, snapshot, cluster, damaged)
+
+
+def lost_log(settings: Settings) -> str:
+    """For a node without a log, describe the signs that it had one, or return ""."""
+    found = remains(settings.folder, settings.nid)
+    if not found:
+        return ""
+    return (
+        f"the log of node {settings.nid} is missing from {settings.folder}, but other files of its "
+        f"cluster are there ({', '.join(found[:REMAINS_SHOWN])})"
+    )
+
+
+def refuse_founding(lost: str) -> StartError:
+    """The error for a node that has lost its log, and found no cluster to get the data from."""
+    return StartError(
+        f"{lost}. A new cluster would have none of the data or passwords. Put the raft_*.log files "
+        "back, name a running member with -e, or use `pyraft-fast restore`. To start afresh, empty "
+        "the folder"
+    )
 
 
 def _backup(settings: Settings) -> SnapshotFile:

@@ -14,10 +14,10 @@ not interpret entries or snapshots, and the caller decides when to sync. Its rul
   elected when the disk has no space for another segment.
 
 One writer at a time may call `append`, `stage`, `landed`, `lost`, `sync`, `seal`, `reset`,
-`compact` and `close`. One background thread, which may be the writer, calls `prepare_next` and
-`delete_old`. Any thread may use `read`, `first`, `last` and `wants_upkeep`. A lock guards the table
-of positions and segments. Readers hold it while they read. The writer never holds it during I/O, so
-readers wait microseconds at most.
+`compact`, `rewrite_missing` and `close`. One background thread, which may be the writer, calls
+`prepare_next` and `delete_old`. Any thread may use `read`, `first`, `last` and `wants_upkeep`. A
+lock guards the table of positions and segments. Readers hold it while they read. The writer never
+holds it during I/O, so readers wait microseconds at most.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ from pyraft_fast.storage.disk import (
 from pyraft_fast.storage.groups import Head, State, encode_group, encode_head
 from pyraft_fast.storage.oldfiles import OldFiles
 from pyraft_fast.storage.reader import OpenSegment, read_entries
+from pyraft_fast.storage.rewriting import is_in_place, rewrite
 from pyraft_fast.storage.segments import (
     HardState,
     Identity,
@@ -222,6 +223,12 @@ class Wal:
         with self._lock:
             return sum(file.head.size_bytes for file in self._files)
 
+    @property
+    def segments(self) -> list[OpenSegment]:
+        """The open segments, oldest first. Any thread."""
+        with self._lock:
+            return list(self._files)
+
     # Writing
 
     def append(self, state: State, records: Sequence[bytes]) -> None:
@@ -344,6 +351,29 @@ class Wal:
             self.sync()  # entries that overwrote those in these segments must be durable first
         self._drop_oldest(count)
         return count
+
+    def rewrite_missing(self) -> list[str]:
+        """Write the segments again that another program has taken away, and return their paths.
+
+        The newest comes first. After a crash halfway, the next start then finds a gap, and not a
+        log that merely ends too early. Writer thread. Raises StorageError.
+        """
+        self.sync()
+        paths: list[str] = []
+        for number in range(len(self._files) - 1, -1, -1):
+            file = self._files[number]
+            try:
+                if is_in_place(self._disk, file):
+                    continue
+            except OSError as error:
+                raise failed("find", file.path, error) from error
+            copy = rewrite(self._disk, self._folder, file)
+            with self._lock:
+                self._files[number] = copy
+            with contextlib.suppress(OSError):
+                self._disk.close(file.fd)
+            paths.append(file.path)
+        return paths
 
     def bytes_from(self, index: int) -> int:
         """The size of the segments from the one with entry `index` on, or 0 if there are none."""
@@ -536,7 +566,8 @@ class Wal:
     def _free_path(self, first_index: int, sequence: int) -> str:
         """Choose an unused path. The same first index may have been used before a truncation."""
         name = names.segment_name(self._identity.nid, first_index)
-        if name in self._disk.listdir(self._folder):
+        is_open = any(file.head.first_index == first_index for file in self._files)
+        if is_open or name in self._disk.listdir(self._folder):  # an open one may be deleted
             name = names.segment_name(self._identity.nid, first_index, sequence)
         return names.joined(self._folder, name)
 

@@ -22,6 +22,7 @@ from pyraft_fast.serving.process.restoring import has_log, restore
 from pyraft_fast.serving.process.startup import clean_folder, make_folder
 from pyraft_fast.storage import names
 from pyraft_fast.storage.lock import lock_folder
+from pyraft_fast.storage.manifest import forget_log
 
 DESCRIPTION: Final = """\
 Prepare an empty node so that its next start founds a new cluster from a backup.
@@ -51,6 +52,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
             clean_folder(folder, nid)
             _refuse_data(folder, nid)
             restore(path, folder, nid)
+            forget_log(folder, nid)
         finally:
             os.close(lock)
     words = ["pyraft-fast", "-i", nid, "-a", "IP:PORT", "--dir", folder]

@@ -22,6 +22,7 @@ from pyraft_fast.errors import ConfigError, StartError
 from pyraft_fast.limits import GROUPS_MAX
 from pyraft_fast.storage import names
 from pyraft_fast.storage.disk import OS_DISK
+from pyraft_fast.storage.manifest import remains
 from pyraft_fast.storage.segments import is_blank
 
 logger = logging.getLogger(__name__)
@@ -39,9 +40,11 @@ def _folder(args: argparse.Namespace, number: int) -> str:
     return str(os.path.join(args.folder, f"group-{number}") if number else args.folder)
 
 
-def _has_log(folder: str, nid: str) -> bool:
+def _was_used(folder: str, nid: str) -> bool:
     try:
-        return bool(names.segments(os.listdir(folder), nid)) and not is_blank(OS_DISK, folder, nid)
+        if names.segments(os.listdir(folder), nid):
+            return not is_blank(OS_DISK, folder, nid)
+        return bool(remains(folder, nid))
     except OSError:
         return False
 
@@ -50,7 +53,7 @@ def _check(argv: Sequence[str], args: argparse.Namespace) -> None:
     """Raise RaftException if the groups cannot be started like this."""
     if any(word.rpartition("=")[2].startswith(("/dev/fd/", "/dev/stdin")) for word in argv):
         raise ConfigError("several groups cannot read one pipe; use a file or the environment")
-    found = [number for number in range(GROUPS_MAX) if _has_log(_folder(args, number), args.nid)]
+    found = [number for number in range(GROUPS_MAX) if _was_used(_folder(args, number), args.nid)]
     if found and found[0] != 0:
         raise StartError(
             f"{_folder(args, found[0])} has data but group 0 has none, and a new group 0 would "

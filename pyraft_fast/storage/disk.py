@@ -19,7 +19,7 @@ from __future__ import annotations
 import errno
 import mmap
 import os
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from pyraft_fast.errors import NewerFile, StorageError
 
@@ -28,6 +28,13 @@ FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 ENDLESS_BYTES: Final = 1 << 62
 # Page-aligned, as direct I/O requires.
 ZERO_BYTES = memoryview(mmap.mmap(-1, 1 << 20, flags=mmap.MAP_PRIVATE, prot=mmap.PROT_READ))
+
+
+class Stat(NamedTuple):
+    """Which file a path or a descriptor leads to, and its length."""
+
+    inode: tuple[int, int]  # with the device
+    size_bytes: int
 
 
 class Disk(Protocol):
@@ -54,6 +61,10 @@ class Disk(Protocol):
 
     def size(self, fd: int) -> int:
         """Return the file's length in bytes."""
+        ...
+
+    def stat(self, file: int | str) -> Stat:
+        """Identify the file behind a descriptor or a path."""
         ...
 
     def pread(self, fd: int, size: int, offset: int) -> bytes:
@@ -106,6 +117,10 @@ class OsDisk:
 
     def size(self, fd: int) -> int:
         return os.fstat(fd).st_size
+
+    def stat(self, file: int | str) -> Stat:
+        found = os.stat(file)
+        return Stat((found.st_dev, found.st_ino), found.st_size)
 
     def pread(self, fd: int, size: int, offset: int) -> bytes:
         return os.pread(fd, size, offset)

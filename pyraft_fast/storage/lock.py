@@ -65,3 +65,45 @@ def lock_folder(
             os.ftruncate(fd, 0)
             os.pwrite(fd, f"{os.getpid()}\n".encode("ascii"), 0)
     return fd
+
+
+class HeldLock:
+    """Keeps a running node's lock in force, even if another program deletes the lock file."""
+
+    def __init__(self, folder: str, nid: str, fd: int) -> None:
+        self._folder = folder
+        self._nid = nid
+        self._fd = fd
+        try:
+            # Held open, so that a new folder cannot get the same inode.
+            self._folder_fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+        except OSError as error:
+            raise StartError(f"cannot open the folder {folder}: {error.strerror}") from None
+
+    @property
+    def is_in_place(self) -> bool:
+        """Whether the lock file in the folder is the one that is held. Raises OSError."""
+        return _leads_to(os.path.join(self._folder, lock_name(self._nid)), self._fd)
+
+    def renew(self) -> None:
+        """Lock a new file if the old one is gone.
+
+        Raises StartError if the folder is gone too, or another process has taken it.
+        """
+        if self.is_in_place:
+            return
+        if not _leads_to(self._folder, self._folder_fd):
+            raise StartError(
+                f"the folder {self._folder} was removed, moved or replaced while the node ran. If "
+                "it was moved, start the node with --dir at its new place. Otherwise start it with "
+                "-e in an empty folder, or restore a backup if no other node has the data"
+            )
+        advice = "the lock file was removed while this node ran"
+        self._fd = lock_folder(self._folder, self._nid, 0.0, advice=advice)
+
+
+def _leads_to(path: str, fd: int) -> bool:
+    try:
+        return os.path.samestat(os.stat(path), os.fstat(fd))
+    except (FileNotFoundError, NotADirectoryError):
+        return False

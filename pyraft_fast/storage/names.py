@@ -11,8 +11,9 @@ make two nodes share a name or put a file outside the folder.
     raft_<nid>_<index>_<term>_<bytes>.part             a snapshot being received
     raft_<nid>.load                                    the backup that a new cluster starts from
     raft_<nid>.restore                                 which backup `restore` put there
-    raft_<nid>_....dat.kept                            a snapshot that predates the node's cluster
+    raft_<nid>....kept                                 a file that was in the way, and is not used
     raft_<nid>.lock                                    locked while the node runs
+    raft_<nid>.manifest                                which segment is the newest
     raft_<nid>.program                                 which program applied the log
     raft_<nid>.clock                                   the log's time, relative to this boot
     raft_<nid>.users                                   the users as the node last knew them
@@ -134,6 +135,16 @@ def users_name(nid: str) -> str:
     return f"raft_{quoted(nid)}.users"
 
 
+def manifest_name(nid: str) -> str:
+    """The name of the file that records the newest segment of the log."""
+    return f"raft_{quoted(nid)}.manifest"
+
+
+def notes(nid: str) -> list[str]:
+    """The names of the small files whose value starts with the id of the node's cluster."""
+    return [manifest_name(nid), clock_name(nid), program_name(nid), users_name(nid)]
+
+
 def load_name(nid: str) -> str:
     """The name of the backup that a new cluster starts from."""
     return f"raft_{quoted(nid)}.load"
@@ -215,6 +226,18 @@ def snapshots(names: list[str], nid: str) -> list[SnapshotName]:
     """The snapshots of this node among `names`, newest first."""
     found = [parsed for name in names if (parsed := parse_snapshot(name)) and parsed.nid == nid]
     return sorted(found, key=lambda parsed: (parsed.index, parsed.epoch_seconds), reverse=True)
+
+
+def renamed(names: list[str], nid: str) -> list[str]:
+    """This node's segments among `names` that got another ending, such as `.log.gz` or `.log.1`."""
+    start = prefix(nid)
+    return [
+        name
+        for name in names
+        if name.startswith(start)
+        and _SEGMENT.match(name)
+        and not name.endswith((LOG, TEMPORARY, KEPT))
+    ]
 
 
 def temporary_segments(names: list[str], nid: str) -> list[str]:

@@ -39,6 +39,8 @@ class OldFiles:
                 path = self._paths[0]
                 try:
                     self._disk.unlink(path)
+                except FileNotFoundError:
+                    pass  # another program was quicker
                 except OSError as error:
                     raise failed("delete", path, error) from error
                 self._paths.popleft()

@@ -291,6 +291,8 @@ def prune(
     for path in gone:
         try:
             disk.unlink(path)
+        except FileNotFoundError:
+            pass  # another program was quicker
         except OSError as error:
             raise failed("delete", path, error) from error
     return gone

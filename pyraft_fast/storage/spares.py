@@ -127,9 +127,24 @@ class Spares:
             ready = self._ready
             if ready is not None and ready.size_bytes >= least_bytes:
                 self._ready = None
+            else:
+                ready = None
+        if ready is not None:
+            if self._is_in_place(ready):
                 return ready
+            self.discard(ready)
         size_bytes = _whole_blocks(max(least_bytes, self.usual(size_bytes)))
         return self._make(size_bytes, size_bytes, 0 if is_urgent else self._leave_bytes())
+
+    def _is_in_place(self, spare: Spare) -> bool:
+        """Whether the file is still there. A cleanup job may have removed `*.tmp`."""
+        try:
+            return self._disk.stat(spare.path) == (
+                self._disk.stat(spare.fd).inode,
+                spare.size_bytes,
+            )
+        except OSError:
+            return False
 
     def discard(self, spare: Spare) -> None:
         """Close and remove a file that was not used after all."""

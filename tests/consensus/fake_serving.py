@@ -35,7 +35,7 @@ class FakeServing:
         self.ring_bytes = ring_bytes
         self.settings = settings
         folder.mkdir(parents=True, exist_ok=True)
-        self.lock_fd = os.open(folder / f"{nid}.testlock", os.O_RDWR | os.O_CREAT)
+        self.lock_fd = os.open(folder / f"raft_{nid}.lock", os.O_RDWR | os.O_CREAT)
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.child: Child | None = None
         self.reset()

@@ -14,6 +14,7 @@ import pytest
 
 from pyraft_fast.link import pipe
 from pyraft_fast.storage import names
+from pyraft_fast.storage.manifest import forget_log
 from tests.consensus.fake_serving import FakeServing, leader_of, until
 from tests.consensus.nodes import NAMES, PATIENT, Make, address, ask, make_cluster, put, voters
 from tests.process.cluster import Node
@@ -224,6 +225,7 @@ def test_a_snapshot_to_load_founds_a_new_cluster(one: FakeServing) -> None:
     for log in one.folder.glob("*.log"):
         log.unlink()
     shutil.copy(backup, one.folder / names.load_name("n1"))
+    forget_log(str(one.folder), "n1")
     one.reset()
     one.settings["load"] = "some bytes"
     one.start()
@@ -396,7 +398,8 @@ def test_a_wiped_voter_comes_back_as_a_new_node(make: Make) -> None:
     old = wiped.ready
     wiped.kill()
     for file in wiped.folder.glob("raft_*"):
-        file.unlink()
+        if file.suffix != ".lock":  # this test holds it
+            file.unlink()
     wiped.reset()
     wiped.start()
     until(lambda: wiped.data and voters(wiped) == list(NAMES), *nodes)

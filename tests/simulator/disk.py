@@ -13,7 +13,7 @@ from collections.abc import Callable
 from random import Random
 from typing import NamedTuple
 
-from pyraft_fast.storage.disk import ENDLESS_BYTES
+from pyraft_fast.storage.disk import ENDLESS_BYTES, Stat
 from tests.simulator.loop import PowerLoss
 
 SECTOR = 512
@@ -101,6 +101,12 @@ class Disk:
             file.live[offset] ^= mask
         self.rotten.append(name)
         return f"{os.path.basename(name)} at {offset}"
+
+    def remove(self, ending: str) -> list[str]:
+        """Delete the files with this ending, as a cleanup job does. Return their names."""
+        gone = [name for name in sorted(self.files) if name.endswith(ending)]
+        self.changes += [(name, "", self.files.pop(name)) for name in gone]
+        return gone
 
     def drop_descriptors(self) -> None:
         """Close all files, as when the processes die but the machine stays up."""
@@ -239,6 +245,15 @@ class Disk:
 
     def size(self, fd: int) -> int:
         return len(self.open_files[fd].live)
+
+    def stat(self, file: int | str) -> Stat:
+        if self.is_dead:
+            raise PowerLoss
+        found = self.open_files.get(file) if isinstance(file, int) else self.files.get(file)
+        if found is None:
+            number = errno.EBADF if isinstance(file, int) else errno.ENOENT
+            raise OSError(number, os.strerror(number))
+        return Stat((0, id(found)), len(found.live))
 
     def pread(self, fd: int, size: int, offset: int) -> bytes:
         if self.is_dead:

@@ -58,7 +58,7 @@ if TYPE_CHECKING:
 ACTIVE: list[Simulation] = []
 DISK_METHODS = (
     "create", "open", "open_uncached", "close", "size", "pread", "pwrite", "fdatasync", "rename",
-    "unlink", "fsync_dir", "listdir", "room",
+    "unlink", "fsync_dir", "listdir", "room", "stat",
 )  # fmt: skip
 
 

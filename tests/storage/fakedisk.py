@@ -13,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
 
-from pyraft_fast.storage.disk import ENDLESS_BYTES
+from pyraft_fast.storage.disk import ENDLESS_BYTES, Stat
 
 SECTOR = 512
 
@@ -154,6 +154,14 @@ class FakeDisk:
     def size(self, fd: int) -> int:
         return len(self.fds[fd].live)
 
+    def stat(self, file: int | str) -> Stat:
+        if self.dead:
+            raise PowerLoss
+        found = self.fds[file] if isinstance(file, int) else self.names.get(file)
+        if found is None:
+            raise FileNotFoundError(errno.ENOENT, "no such file", file)
+        return Stat((0, id(found)), len(found.live))
+
     def pread(self, fd: int, size: int, offset: int) -> bytes:
         if self.dead:
             raise PowerLoss
@@ -219,6 +227,8 @@ class FakeDisk:
 
     def rename(self, old: str, new: str) -> None:
         self._step("rename", new)
+        if old not in self.names:
+            raise FileNotFoundError(errno.ENOENT, "no such file", old)
         inode = self.names[old]
 
         def change(names: dict[str, Inode]) -> None:
