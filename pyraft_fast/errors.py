@@ -2,7 +2,8 @@
 
 The class tells a caller what it may conclude, which matters most for writes. `TryAgain` and
 `ClusterDown` guarantee that the command did not run. `Uncertain` means that it may have run.
-`InvariantError` means a bug in this package, and the process that raised it must stop.
+All three are kinds of `Unavailable`. `InvariantError` means a bug in this package, and the process
+that raised it must stop.
 
 A request may return an error instead of raising it. A returned error is falsy, so that `if
 node.request("setnx", ...)` does not mistake it for success. An error that was raised, or that a
@@ -11,7 +12,11 @@ program created itself, is truthy like any exception, because much code relies o
 
 from __future__ import annotations
 
-from typing import Final, TypeVar
+import contextlib
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
+from types import MemberDescriptorType, TracebackType
+from typing import Any, Final, TypeVar
 
 ErrorT = TypeVar("ErrorT", bound="RaftException")
 
@@ -39,9 +44,34 @@ def own(error: ErrorT, is_value: bool = False) -> ErrorT:
     """
     copy = type(error).__new__(type(error), *error.args)  # a subclass's __init__ may differ
     copy.args = error.args
-    copy.__dict__.update(error.__dict__, _is_value=is_value)
+    _copy_attributes(error, copy)
+    copy.__dict__["_is_value"] = is_value
     copy.__cause__ = error.__cause__
     return copy
+
+
+def _copy_attributes(source: BaseException, target: BaseException) -> None:
+    target.__dict__.update(source.__dict__)
+    for slot in _slots_of(type(source)):  # type: ignore[arg-type]  # a class is hashable
+        with contextlib.suppress(AttributeError, TypeError):  # unset, read-only, or not in `target`
+            if (value := slot.__get__(source)) is not None:
+                slot.__set__(target, value)
+
+
+@lru_cache(maxsize=1024)
+def _slots_of(kind: type) -> list[MemberDescriptorType]:
+    """The attributes that are not in `__dict__`, such as an OSError's `errno`."""
+    members = (one for base in kind.__mro__[:-2] for one in vars(base).values())
+    return [one for one in members if isinstance(one, MemberDescriptorType)]
+
+
+def program_frames(traceback: TracebackType | None) -> TracebackType | None:
+    """A traceback from its first frame outside this package; None if it has no such frame."""
+    while traceback is not None:
+        if not str(traceback.tb_frame.f_globals.get("__name__")).startswith("pyraft_fast."):
+            break
+        traceback = traceback.tb_next
+    return traceback
 
 
 class CommandError(RaftException):
@@ -94,7 +124,61 @@ class BusyGroup(CommandError):
 
 
 class HandlerError(RaftException):
-    """The named handler raised an exception. The changes it made before that are kept."""
+    """The named handler raised an exception. The changes it made before that are kept.
+
+    What a caller gets is also an instance of that exception's class; see `with_class_of_cause`.
+    """
+
+
+def with_class_of_cause(error: RaftException) -> RaftException:
+    """Copy an error for one caller. A HandlerError also takes on its cause's class and attributes.
+
+    So both `except KeyError` and `except HandlerError` catch a handler's KeyError.
+    """
+    cause = error.__cause__
+    if type(error) is not HandlerError or not isinstance(cause, Exception):
+        return own(error)
+    both = blend(HandlerError, str(error), type(cause).__mro__, cause.args)
+    _copy_attributes(cause, both)
+    both.__cause__ = cause
+    return both
+
+
+def blend(
+    ours: type[RaftException], message: str, kinds: Iterable[type], args: Sequence[Any]
+) -> RaftException:
+    """An error that is an instance of `ours`, and of the first of `kinds` that allows it.
+
+    It has the given `args`, and reads as `message`. No `__init__` is called.
+    """
+    for kind in kinds:
+        # A generator or coroutine that let StopIteration through would end, or raise RuntimeError.
+        if issubclass(kind, Exception) and not issubclass(kind, _ENDS) and kind is not Exception:
+            with contextlib.suppress(Exception):  # a final class, or one that needs other `args`
+                both = _blended(kind, ours)  # type: ignore[arg-type]  # a class is hashable
+                error = both.__new__(both, *args)
+                error.args, error.__dict__["_blend_message"] = tuple(args), message
+                return error
+    return ours(message)
+
+
+_ENDS: Final = (StopIteration, StopAsyncIteration)
+
+
+@lru_cache(maxsize=1024)
+def _blended(kind: type[Exception], ours: type[RaftException]) -> type[RaftException]:
+    built_in: Any = next(base for base in kind.__mro__ if base.__module__ == "builtins")
+    members = {
+        "__module__": kind.__module__,
+        "__qualname__": kind.__qualname__,
+        "__new__": lambda cls, *args: built_in.__new__(cls, *args),
+        "__setattr__": built_in.__setattr__,  # `kind` may be frozen
+        "__str__": lambda self: vars(self).get("_blend_message") or built_in.__str__(self),
+        "__repr__": lambda self: f"{kind.__name__}({str(self)!r})",
+        "__reduce__": lambda self: (ours, (str(self),)),  # pickle cannot find this class by name
+        "wire": lambda self: ours(str(self)).wire(),  # `kind` may have a `code` of its own
+    }
+    return type(kind.__name__, (kind, ours), members)
 
 
 class ProtocolError(RaftException):
@@ -154,25 +238,32 @@ class NoPerm(RaftException):
     code = "NOPERM"
 
 
-class Loading(RaftException):
+class Unavailable(RaftException):
+    """The cluster cannot serve a command now, though nothing is wrong with the command.
+
+    This is what a web application answers with 503. Only after `Uncertain` may it have run.
+    """
+
+
+class Loading(Unavailable):
     """The node is still loading its state. The command did not run."""
 
     code = "LOADING"
 
 
-class OutOfMemory(RaftException):
+class OutOfMemory(Unavailable):
     """The node is out of memory. The command did not run."""
 
     code = "OOM"
 
 
-class TryAgain(RaftException):
+class TryAgain(Unavailable):
     """Leadership is changing or a limit was reached. The command did not run."""
 
     code = "TRYAGAIN"
 
 
-class ClusterDown(RaftException):
+class ClusterDown(Unavailable):
     """No leader is known or no majority is reachable. The command did not run."""
 
     code = "CLUSTERDOWN"
@@ -208,7 +299,7 @@ class NoQuorum(ClusterDown):
 SURELY_NOT: Final = (ClusterDown, Loading, TryAgain)  # these guarantee that the command did not run
 
 
-class Uncertain(RaftException):
+class Uncertain(Unavailable):
     """The command may have run, or may still run. Check with a read before you retry."""
 
     code = "UNCERTAIN"
@@ -218,7 +309,7 @@ class NoAnswer(Uncertain, TimeoutError):
     """The caller's timeout expired. The answer may still arrive."""
 
 
-class TooLate(RaftException):
+class TooLate(Unavailable):
     """A write arrived after its client's deadline. It did not run and never will."""
 
     code = "TOOLATE"

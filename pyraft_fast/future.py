@@ -11,45 +11,135 @@ import contextlib
 import logging
 import threading
 from collections.abc import Callable, Generator, Sequence
-from typing import Any
+from types import FrameType, TracebackType
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from pyraft_fast.errors import NoAnswer, RaftException, own
+from pyraft_fast.errors import (
+    HandlerError,
+    NoAnswer,
+    RaftException,
+    own,
+    program_frames,
+    with_class_of_cause,
+)
 
 logger = logging.getLogger("pyraft_fast")
 
+R_co = TypeVar("R_co", covariant=True)
 
-class Future:
+if TYPE_CHECKING:
+    from collections.abc import Coroutine
+
+    class _Coroutine(Coroutine[Any, Any, R_co]): ...
+
+else:  # asyncio goes by the methods, and an abstract base class would slow down `isinstance`
+
+    class _Coroutine(Generic[R_co]):
+        __slots__ = ()
+
+
+class Pending(_Coroutine[R_co]):
+    """An awaitable that asyncio also takes for a coroutine, as in `create_task`.
+
+    Unlike a coroutine it is under way from the start, and any number of tasks may wait for it.
+    """
+
+    __slots__ = ("_runs",)
+
+    _runs: dict[object, Any]  # the generator of `__await__`, by task; set on first use
+    cr_running = False  # anyio and debuggers ask for the `cr_` attributes
+
+    def __await__(self) -> Generator[Any, None, R_co]:
+        raise NotImplementedError
+
+    def _give_up(self) -> None:
+        """A task ends before it has begun to wait. Do what an interrupted `await` does."""
+        raise NotImplementedError
+
+    def send(self, value: Any, /) -> Any:
+        """Wait on behalf of the current task; see `collections.abc.Coroutine`."""
+        if not hasattr(self, "_runs"):
+            self._runs = {}
+        task = _current_task()
+        run = self._runs.pop(task, None) or self.__await__()
+        awaited = run.send(value)
+        self._runs[task] = run
+        return awaited
+
+    def throw(self, kind: Any, error: Any = None, at: TracebackType | None = None, /) -> Any:
+        """Interrupt the current task's wait with an exception."""
+        error = kind if error is None else error
+        run = getattr(self, "_runs", {}).pop(_current_task(), None)
+        if run is not None:
+            run.throw(error)
+        self._give_up()
+        raise error
+
+    def close(self) -> None:
+        """Stop waiting."""
+        self._give_up()
+
+    @property
+    def cr_suspended(self) -> bool:
+        """Whether a task is waiting."""
+        return self.cr_frame is not None
+
+    @property
+    def cr_frame(self) -> FrameType | None:
+        """Where a task is waiting."""
+        return next((run.gi_frame for run in [*getattr(self, "_runs", {}).values()]), None)
+
+
+def _current_task() -> object:
+    try:
+        return asyncio.current_task()
+    except RuntimeError:  # no event loop
+        return None
+
+
+class Future(Pending[Any]):
     """An answer that another thread sets once.
 
     As in pyraft, `cmd` holds the command's words and `worker_offset` selects its handler table. If
     the answer is an exception, `get()` and `await` raise it, and `value` holds it as a falsy
     object. `value` is None until the answer arrives; use `done()` to tell that from a nil answer.
+
+    When the last wait for it times out or is interrupted, the future is *paused*: a blocked command
+    such as BLPOP takes nothing, since its caller may be gone. Asking again resumes it.
     """
 
     __slots__ = (
-        "_callbacks", "_done", "_is_abandoned", "_lock", "_source", "_waiters", "cmd", "giver",
-        "value", "worker_offset",
+        "_callbacks", "_done", "_is_seen", "_lock", "_source", "_traceback", "_waiters", "cmd",
+        "giver", "is_abandoned", "is_paused", "value", "worker_offset",
     )  # fmt: skip
+
+    _traceback: TracebackType | None  # where the program raised the answer; set only for errors
 
     def __init__(self, cmd: Sequence[Any] = (), worker_offset: int = 0) -> None:
         self.cmd = cmd
         self.worker_offset = worker_offset
         self.value: Any = None
         self.giver = 0  # id of the thread that will answer, if known; it must not wait
-        self._done = False
+        self._done = self._is_seen = self.is_abandoned = self.is_paused = False
         self._lock = threading.Lock()
         self._waiters: list[threading.Lock] = []
         self._callbacks: list[Callable[[Future], object]] = []
         self._source: Future | None = None
-        self._is_abandoned = False
 
     def done(self) -> bool:
         """Whether the answer has arrived."""
+        if self.is_paused:
+            self._unpause()
         return self._done
 
     def set(self, value: Any) -> bool:
         """Set the answer and wake all waiters. If it is already set, keep it and return False."""
         if isinstance(value, RaftException):
+            if not self._done and not hasattr(self, "_traceback"):
+                raised = value.__cause__ if type(value) is HandlerError else None
+                self._traceback = program_frames(
+                    (value if raised is None else raised).__traceback__
+                )
             value = own(value, is_value=True)
         with self._lock:
             if self._done:
@@ -78,57 +168,119 @@ class Future:
                     "or call the other handler's function directly"
                 )
             self._wait(timeout)
+        self._is_seen = True
         value = self.value
-        if isinstance(value, RaftException):
-            raise own(value)
         if isinstance(value, BaseException):
-            raise value.with_traceback(None)
+            raise self._to_raise(value)
         return value
+
+    def _to_raise(self, error: BaseException) -> BaseException:
+        if not isinstance(error, RaftException):
+            return error.with_traceback(None)
+        if self.giver == threading.get_ident():
+            return own(error)  # a handler must catch the same errors on nodes of every release
+        return with_class_of_cause(error).with_traceback(getattr(self, "_traceback", None))
 
     def _wait(self, timeout: float | None) -> None:
         waiter = threading.Lock()
         waiter.acquire()
+        try:
+            if not self._join(self._waiters, waiter):
+                return
+            if waiter.acquire(timeout=-1 if timeout is None else max(0.0, timeout)):
+                return
+        except BaseException:  # from a signal handler
+            self._leave(self._waiters, waiter)
+            self._give_up()
+            raise
+        self._leave(self._waiters, waiter)
+        if self._pause() or not self._done:  # or else the answer came at the last moment
+            shown = " ".join(str(word) for word in self.cmd[:2])
+            raise NoAnswer(f"no answer within {timeout} s: {shown}".rstrip(": "))
+
+    def _join(self, waiting: list[Any], one: object) -> bool:
+        """Add a waiter or a callback to its list. Returns False if the answer is already here."""
         with self._lock:
             if self._done:
-                return
-            self._waiters.append(waiter)
-        if waiter.acquire(timeout=-1 if timeout is None else max(0.0, timeout)):
-            return
+                return False
+            waiting.append(one)
+        if self.is_paused:
+            self._unpause()
+        return True
+
+    def _leave(self, waiting: list[Any], one: object) -> None:
         with self._lock:
-            if waiter not in self._waiters:  # the answer came at the last moment
-                return
-            self._waiters.remove(waiter)
-        shown = " ".join(str(word) for word in self.cmd[:2])
-        raise NoAnswer(f"no answer within {timeout} s: {shown}".rstrip(": "))
+            if not self._done and one in waiting:
+                waiting.remove(one)
 
     def add_done_callback(self, callback: Callable[[Future], object]) -> None:
         """Call `callback(self)` when the answer arrives, or at once if it already has.
 
         The callback runs in the answering thread and must not block. Its exceptions are logged.
         """
-        with self._lock:
-            if not self._done:
-                self._callbacks.append(callback)
-                return
-        self._call(callback)
+        self._is_seen = True
+        if not self._join(self._callbacks, callback):
+            self._call(callback)
 
     def follow(self, source: Future, change: Callable[[Any], Any]) -> None:
         """Complete this future with `change(source.value)` when `source` is done."""
-        with self._lock:
-            self._source, is_abandoned = source, self._is_abandoned
-        source.add_done_callback(lambda done: self.set(change(done.value)))
-        if is_abandoned:
+
+        def complete(done: Future) -> None:
+            self._take_traceback(done)
+            self.set(change(done.value))
+
+        source.add_done_callback(complete)
+        self.depend_on(source)
+
+    def _take_traceback(self, source: Future | None) -> None:
+        if source is not None and hasattr(source, "_traceback"):
+            self._traceback = source._traceback
+
+    def depend_on(self, source: Future) -> None:
+        """Let `source` be abandoned, paused and resumed along with this future."""
+        self._source = source
+        if self.is_abandoned:
             source.abandon()
+        elif self.is_paused:
+            self._pause_changed()
+
+    # Giving up
 
     def abandon(self) -> None:
-        """Declare that the answer is no longer wanted.
+        """Declare that the answer is no longer wanted. Safe to call in a signal handler.
 
         A blocked command stops waiting. A command that is already running continues.
         """
+        self.is_abandoned = True  # before looking at the source; `depend_on` does the reverse
+        if self._source is not None:
+            self._source.abandon()
+
+    def _give_up(self) -> None:
+        if not self._pause() and self._done and not self._is_seen and self._put_back():
+            self.value = None
+
+    def _put_back(self) -> bool:
+        """Return what the command took for a caller that has gone, if that is possible."""
+        return self._source is not None and self._source._put_back()
+
+    def _pause(self) -> bool:
+        """Pause, unless the answer is here or others are waiting for it."""
         with self._lock:
-            self._is_abandoned, source = True, self._source
-        if source is not None:
-            source.abandon()
+            if self._done or self._waiters or self._callbacks:
+                return False
+            self.is_paused = True
+        self._pause_changed()
+        return True
+
+    def _unpause(self) -> None:
+        self.is_paused = False
+        self._pause_changed()
+
+    def _pause_changed(self) -> None:
+        source, told = self._source, None
+        while source is not None and told != self.is_paused:  # another thread may change it again
+            told = source.is_paused = self.is_paused
+            source._pause_changed()
 
     def _call(self, callback: Callable[[Future], object]) -> None:
         try:
@@ -150,8 +302,15 @@ class Future:
                 with contextlib.suppress(RuntimeError):  # the waiting loop is closed
                     loop.call_soon_threadsafe(wake)
 
-            self.add_done_callback(tell)
-            yield from waiter
+            try:
+                if self._join(self._callbacks, tell):
+                    yield from waiter
+            except GeneratorExit:  # the collector may run here while this thread has the lock
+                raise
+            except BaseException:
+                self._leave(self._callbacks, tell)
+                self._give_up()
+                raise
         return self.get(0)
 
     def __repr__(self) -> str:

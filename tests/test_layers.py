@@ -50,7 +50,7 @@ LAW: dict[str, set[str]] = {
     "machines": GROUND | {"future", "protocol", "worker", "_digest", "_elements", "_entry"},
     "ready": {"errors", "machines"},  # as any program could write them
     "tasks": {"errors", "future", "machines"},
-    "client": GROUND | {"future", "machines", "_resp", "_routing"},
+    "client": GROUND | {"future", "machines", "protocol", "_resp", "_routing"},
     "peer": {"address"},
     "web": {"address", "future", "errors", "limits", "version"},  # asks its node for facts
     "life": {"address", "errors", "machines", "serving", "settings", "tasks", "web", "worker"},
@@ -67,7 +67,8 @@ LAW: dict[str, set[str]] = {
     "replay": GROUND
     | {"machines", "node", "serving", "storage", "worker", "_digest", "_entry", "_resp"},
     "testing": GROUND  # for tests of programs: nothing imports it
-    | {"future", "machines", "node", "replay", "serving", "storage", "worker", "_entry"},
+    | {"client", "future", "log", "machines", "node", "replay", "serving", "storage", "worker"}
+    | {"_entry"},
     "versions": {"client", "errors", "moving", "replay"},
     "cli": GROUND
     | {"bench", "moving", "raft", "recover", "replay", "sharding", "storage", "versions"},

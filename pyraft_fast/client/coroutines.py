@@ -12,7 +12,7 @@ import time
 from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable, Iterable
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from pyraft_fast._resp import ReplyParser
 from pyraft_fast.address import Address
@@ -21,12 +21,13 @@ from pyraft_fast.client.rules import (
     READ,
     SILENCE_SECONDS,
     TIMEOUT_SECONDS,
+    UNDER_WAY_MAX,
     Cluster,
     Errand,
     Kind,
 )
 from pyraft_fast.client.typed import asking
-from pyraft_fast.errors import ProtocolError, RaftException, Uncertain
+from pyraft_fast.errors import ProtocolError, RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines.calls import Calls
 from pyraft_fast.machines.machine import Machine
@@ -36,7 +37,6 @@ if TYPE_CHECKING:
 
 M = TypeVar("M", bound=Machine)
 T = TypeVar("T")
-UNDER_WAY_MAX: Final = 1000  # commands in flight per client; further ones queue
 
 
 async def within(seconds: float, work: Awaitable[T], otherwise: str) -> T:
@@ -166,7 +166,9 @@ class Sent(Future):
 
     def abandon(self) -> None:
         """Cancel the call. For a blocking command, this closes its connection."""
-        self.task.get_loop().call_soon_threadsafe(self.task.cancel)
+        self.is_abandoned = True
+        with contextlib.suppress(RuntimeError):  # a closed loop runs no calls
+            self.task.get_loop().call_soon_threadsafe(self.task.cancel)
 
 
 class AsyncClient:
@@ -182,7 +184,7 @@ class AsyncClient:
         password: str | None = None,
         database: int = 0,
         reads: str | None = None,
-        errors: Iterable[type[RaftException]] = (),
+        errors: Iterable[type[Exception]] = (),
         tls: ssl.SSLContext | str | None = None,
         group: int | None = None,
     ) -> None:
@@ -229,6 +231,8 @@ class AsyncClient:
 
         async def run() -> None:
             try:
+                if answer.is_abandoned and kind.waits:
+                    raise TryAgain("the call was cancelled before it was sent")
                 answer.set(read(await self._run(words, kind, None)))
             except Exception as error:
                 answer.set(error)

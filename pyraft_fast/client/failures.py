@@ -2,14 +2,34 @@
 
 from __future__ import annotations
 
+import contextlib
+import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final
+from types import ModuleType
+from typing import Any, Final
 
 from pyraft_fast import errors
-from pyraft_fast.errors import CommandError, ConfigError, RaftException, ReplyError
+from pyraft_fast.errors import (
+    CommandError,
+    ConfigError,
+    HandlerError,
+    RaftException,
+    ReplyError,
+    blend,
+)
+from pyraft_fast.protocol.failures import Details, read_details
 
-Failures = Mapping[str, type[RaftException]]
+Failures = Mapping[str, Any]  # classes by code, or by "class NAME" if they are not RaftExceptions
+FAILED: Final = re.compile(r"handler '[^']*' failed: (\w+): (.*)")  # as `Row.failure` puts it
+
+
+class HandlerFailed(HandlerError, CommandError):
+    """A handler's exception as a client gets it. Any other ERR reply is a CommandError, too."""
+
+
+class RemoteTraceback(Exception):
+    """The cause of a client's error. Its message says where the command raised it."""
 
 
 def _ours() -> dict[str, type[RaftException]]:
@@ -25,18 +45,21 @@ def _ours() -> dict[str, type[RaftException]]:
 OURS: Final = _ours()
 
 
-def failures_with(own: Iterable[type[RaftException]]) -> Failures:
-    """Our classes and the given ones, by code. Raises ConfigError if one reuses a code of ours."""
-    known = dict(OURS)
+def failures_with(own: Iterable[type[Exception]]) -> Failures:
+    """Our classes and the given ones. Raises ConfigError if one reuses a code of ours."""
+    failures: dict[str, type[Exception]] = dict(OURS)
     for one in own:
-        if not (isinstance(one, type) and issubclass(one, RaftException)):
-            raise ConfigError(f"{one!r} is not a subclass of RaftException")
-        if one.code in OURS:
+        if not (isinstance(one, type) and issubclass(one, Exception)):
+            raise ConfigError(f"{one!r} is not a subclass of Exception")
+        if not issubclass(one, RaftException):
+            failures[f"class {one.__name__}"] = one
+        elif one.code in OURS:
             raise ConfigError(
                 f"{one.__name__} needs a code of its own: {one.code!r} is one of ours"
             )
-        known[one.code] = one
-    return known
+        else:
+            failures[one.code] = one
+    return failures
 
 
 def failure_of(reply: ReplyError, known: Failures, module: str = "") -> RaftException:
@@ -44,13 +67,58 @@ def failure_of(reply: ReplyError, known: Failures, module: str = "") -> RaftExce
 
     `module` is where the machine that replied is defined.
     """
-    kind = known.get(reply.code) or _find_class(reply.code, module)
+    reply, details = read_details(reply)
+    message = str(reply)[len(reply.code) + 1 :]
+    kind: Any = known.get(reply.code) or _find_class(reply.code, module)
     if kind is None:
         return ReplyError(str(reply))
-    if kind.__str__ is not RaftException.__str__:  # it may need attributes that were not sent
-        kind = type(kind.__name__, (kind,), {"__str__": RaftException.__str__})
-    # Skip `__init__`, which may take other arguments than the message.
-    return kind.__new__(kind, str(reply)[len(reply.code) + 1 :])
+    failed = FAILED.fullmatch(message) if kind is CommandError else None
+    kinds = [] if details is None else _classes(details.classes, known, module)
+    if failed is not None and details is None:  # only the name of the class is known
+        kinds = _classes([("builtins", failed[1])], known, module)
+        return blend(HandlerFailed, message, kinds, [failed[2]])
+    if details is not None and failed is not None:
+        error = blend(HandlerFailed, message, kinds, details.args)
+    elif details is not None and kinds and not issubclass(kind, kinds[0]) and kind.code in OURS:
+        error = blend(kind, message, kinds, details.args)  # the program's, with a code of ours
+    else:
+        if kind.__str__ is not RaftException.__str__:  # it may need attributes that were not sent
+            kind = type(kind.__name__, (kind,), {"__str__": RaftException.__str__})
+        error = kind.__new__(kind, message)  # skip `__init__`, which may take other arguments
+    if details is not None:
+        _restore(error, details)
+    return error
+
+
+def _restore(error: RaftException, details: Details) -> None:
+    """Give an error the attributes and the traceback that it had on the node."""
+    for name, value in details.attributes.items():
+        if not name.startswith(("__", "_blend")) and not callable(getattr(type(error), name, None)):
+            with contextlib.suppress(AttributeError, TypeError):  # read-only here
+                BaseException.__setattr__(error, name, value)
+    if details.frames:
+        lines = (f'  File "{file}", line {line}, in {name}' for file, line, name in details.frames)
+        error.__cause__ = RemoteTraceback("\n".join(["the command failed on the node at:", *lines]))
+
+
+def _classes(names: Iterable[tuple[str, str]], known: Failures, module: str) -> list[type]:
+    """The exception classes among these (module, name) that the program has imported.
+
+    Nothing is imported here. The machine's module stands in for one that goes by another name in
+    the node's process, as `__main__` does.
+    """
+    found = []
+    for home, name in names:
+        choices = known.get(f"class {name}"), _lookup(home, name), _lookup(module, name)
+        found += [one for one in choices if one is not None][:1]
+    return found
+
+
+def _lookup(module: str, name: str) -> type | None:
+    found: Any = sys.modules.get(module)
+    for part in name.split("."):  # without `getattr`, since a module's `__getattr__` may import
+        found = vars(found).get(part) if isinstance(found, (ModuleType, type)) else None
+    return found if isinstance(found, type) and issubclass(found, Exception) else None
 
 
 def _find_class(code: str, module: str) -> type[RaftException] | None:

@@ -43,6 +43,7 @@ from pyraft_fast.errors import (
     Uncertain,
 )
 from pyraft_fast.limits import ARGC_MAX, COMMAND_BYTES_MAX
+from pyraft_fast.protocol.failures import read_details
 from pyraft_fast.read_level import parse_level
 
 TIMEOUT_SECONDS: Final = 30.0  # per command, including retries
@@ -53,8 +54,10 @@ PAUSE_SECONDS: Final = 0.02  # backoff once all members have failed; doubles eac
 PAUSE_SECONDS_MAX: Final = 0.5
 UNPINNED_SECONDS: Final = 1.0  # how long we remember that a member knows no pinned names
 SLOTS: Final = ["CLUSTER", "SLOTS"]
+DETAILS: Final = ["CLIENT", "SETINFO", "ERRORS", "DETAILED"]
 GROUPS: Final = ["RAFT.GROUPS"]
 CLOCK_MARGIN_SECONDS: Final = 5.0  # by which two measurements of a clock may differ
+UNDER_WAY_MAX: Final = 1000  # commands in flight per client; further ones queue
 ENDED_AT_ONCE: Final = 1000  # sessions in one command
 # These commands apply to one connection or node, but a client uses several.
 REFUSED: Final = frozenset(
@@ -125,7 +128,7 @@ class Cluster:
         password: str | None = None,
         database: int = 0,
         reads: str | None = None,
-        errors: Iterable[type[RaftException]] = (),
+        errors: Iterable[type[Exception]] = (),
         tls: ssl.SSLContext | str | None = None,
         group: int | None = None,
     ) -> None:
@@ -148,6 +151,7 @@ class Cluster:
             ["CLIENT", "CONSISTENCY", *level.split(":")],
             SLOTS,
             ["SELECT", str(database)],
+            DETAILS,
         ]
         self._ahead_ms = 0.0  # how far the cluster's clock is ahead of `now`
         self._clock_seconds = float("inf")  # round trip of that measurement
@@ -202,6 +206,8 @@ class Cluster:
             if isinstance(reply, ReplyError):
                 if words == SLOTS and reply.code == NoPerm.code:
                     continue  # this user may not list the members
+                if words == DETAILS:
+                    continue  # an earlier release, or a user without that permission
                 if words == ["RAFT.CLOCK"] and reply.code == "ERR":
                     raise TryAgain("its release is too old for this client")
                 raise failure_of(reply, self.failures)
@@ -209,9 +215,9 @@ class Cluster:
         if GROUPS in self._greeting:
             if self.map.learn(replies[4]) != self.number or self.number is None:
                 raise TryAgain("it is not known to be in the right group")
-            self._look_at_clock(replies[2], sent, received)
+            self.look_at_clock(replies[2], sent, received)
             return
-        self._look_at_clock(replies[2], sent, received)
+        self.look_at_clock(replies[2], sent, received)
         slots = [] if isinstance(replies[4], ReplyError) else replies[4][0][2:]
         found = [Address(node[0], node[1]) for node in slots if node[0]]
         if self.context is not None and not self._ports(found) & self._ports(self._given):
@@ -223,7 +229,7 @@ class Cluster:
     def _ports(members: Iterable[Address]) -> set[int]:
         return {member.port for member in members}
 
-    def _look_at_clock(self, clock_ms: int, sent: float, received: float) -> None:
+    def look_at_clock(self, clock_ms: int, sent: float, received: float) -> None:
         """Update the clock offset if this measurement contradicts it or is more precise."""
         least, most = clock_ms - received * 1000, clock_ms - sent * 1000
         if not least <= self._ahead_ms <= most or received - sent < self._clock_seconds:
@@ -344,18 +350,32 @@ class Errand:
         return self._group
 
     def frame(self, now: float) -> bytes:
-        """The bytes to send. A write keeps its first deadline; a blocking one gets a new one."""
+        """The bytes to send."""
+        return encode_checked(self.words(now))
+
+    def words(self, now: float) -> Sequence[Any]:
+        """The words to send. A write keeps its first deadline; a blocking one gets a new one."""
         cluster, session = self._group, self._session
         words, pinned = self._words, self.kind.pinned
         if pinned and cluster.unpinned_until.get((cluster.current, pinned), now) <= now:
             words = [pinned, *words[1:]]
         if session is None:
-            return encode_checked(words)
+            return words
         if self.kind.waits or not session.until:
             session.until = now + SHARE * (self.deadline - now)
         if self.kind.waits or not session.until_ms:
             session.until_ms = cluster.clock_ms(session.until)
-        return encode_checked(["RAFT.ONCE", session.name, session.number, session.until_ms, *words])
+        return ["RAFT.ONCE", session.name, session.number, session.until_ms, *words]
+
+    def is_early(self, now: float) -> bool:
+        """After TOOLATE: whether the write has time left by our clock, so the offset was wrong.
+
+        If so, its deadline is converted again. That is safe, since no earlier attempt can run.
+        """
+        if self._session is None or now >= self._session.until:
+            return False
+        self._session.until_ms = 0
+        return True
 
     def left(self, now: float) -> float:
         """Seconds until the timeout."""
@@ -379,6 +399,7 @@ class Errand:
         if not isinstance(reply, ReplyError):
             self.answer = reply
             return None
+        detailed, reply = reply, read_details(reply)[0]
         pinned = self.kind.pinned
         if pinned and f"unknown command '{pinned}'" in str(reply):
             # An older release, which ran nothing. Retry with the plain name.
@@ -393,7 +414,7 @@ class Errand:
             self._moved = reply if self._group is self._cluster else None
             self.slot = self._cluster.map.moved(str(moved))
             return self.refused(moved, member, now)
-        error = failure_of(reply, self._cluster.failures, self.kind.module)
+        error = failure_of(detailed, self._cluster.failures, self.kind.module)
         if reply.code not in OURS:  # the program's errors are final, whatever they extend
             raise error
         if type(error) is Uncertain:
@@ -441,5 +462,14 @@ class Errand:
             return Uncertain(
                 f"{what} was not answered within {seconds}: it may have happened{never} ({last})"
             )
-        kind = type(self._last) if isinstance(self._last, SURELY_NOT) else ClusterDown
-        return kind(f"{what} did not happen: no member took it within {seconds} ({last})")
+        return self._refusal(f"{what} did not happen: no member took it within {seconds} ({last})")
+
+    def failure(self, why: str, is_in_flight: bool = False) -> RaftException:
+        """The error for a command that is given up. Its class says whether it may have happened."""
+        what, last = str(self._words[0])[:100], "" if self._last is None else f" ({self._last})"
+        if (self._has_doubts or is_in_flight) and not self.kind.is_read:
+            return Uncertain(f"{what} {why}: it may have happened{last}")
+        return self._refusal(f"{what} {why}: it did not happen{last}")
+
+    def _refusal(self, text: str) -> RaftException:
+        return next((one for one in SURELY_NOT if isinstance(self._last, one)), ClusterDown)(text)

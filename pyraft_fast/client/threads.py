@@ -43,7 +43,7 @@ class Client:
     - `timeout`: seconds per command. A write can take effect only in the first three quarters.
     - `silence`: seconds without a reply before the client tries another member.
     - `reads`: a read level as for `--reads`. The default is the node's.
-    - `errors`: the classes to raise if several of the program's errors have the same `code`.
+    - `errors`: the classes to raise for the program's errors, where a code or name is ambiguous.
     - `tls`: a file of CA certificates or an SSL context, for nodes that use TLS.
     - `group`: in a cluster of several groups, the one that gets commands without keys.
     """
@@ -58,7 +58,7 @@ class Client:
         password: str | None = None,
         database: int = 0,
         reads: str | None = None,
-        errors: Iterable[type[RaftException]] = (),
+        errors: Iterable[type[Exception]] = (),
         tls: ssl.SSLContext | str | None = None,
         group: int | None = None,
     ) -> None:

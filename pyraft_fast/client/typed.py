@@ -34,12 +34,16 @@ def asking(machine: type[Machine], send: Send) -> Ask:
             refusal = Future(words)
             refusal.set(error)
             return refusal
-        kind = Kind(
-            method.is_write, not method.is_write, method.waits, machine.__module__, method.pinned
-        )
-        return send(sent, kind, method.answer.received)
+        return send(sent, kind_of(machine, method), method.answer.received)
 
     return ask
+
+
+def kind_of(machine: type[Machine], method: Method) -> Kind:
+    """How a machine's command is sent."""
+    return Kind(
+        method.is_write, not method.is_write, method.waits, machine.__module__, method.pinned
+    )
 
 
 def check_arguments(method: Method, words: list[Any]) -> None:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Generator
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, TypeVar
 
 import msgspec
 
-from pyraft_fast.errors import HandlerError
-from pyraft_fast.future import Future
+from pyraft_fast.errors import HandlerError, NoAnswer
+from pyraft_fast.future import Future, Pending
 from pyraft_fast.machines.forms import Form, explained
 
 logger = logging.getLogger(__name__)
@@ -18,8 +18,8 @@ R_co = TypeVar("R_co", covariant=True)
 ANSWER_SECONDS: Final = 10.0  # a node answers much sooner, unless the command blocks
 
 
-class Answer(Generic[R_co]):
-    """The answer to a command, which comes later: await it, or wait with `get`.
+class Answer(Pending[R_co]):
+    """The answer to a command, which comes later: await it, make it a task, or call `get`.
 
     Errors are raised. The command runs even if nobody waits for it; an error is then logged.
     """
@@ -34,6 +34,8 @@ class Answer(Generic[R_co]):
     def __del__(self) -> None:
         if not self._is_awaited:
             self.future.add_done_callback(_report)
+        elif self.future.is_paused:  # `get` timed out, and nobody can ask again
+            self.future.abandon()
 
     def done(self) -> bool:
         """Whether the answer has arrived."""
@@ -44,9 +46,9 @@ class Answer(Generic[R_co]):
         self._is_awaited = True
         try:
             answer = self.future.get(timeout)
-        except Exception:
+        except NoAnswer:  # the caller may ask again
             raise
-        except BaseException:  # Ctrl-C
+        except BaseException:  # Ctrl-C, or a time limit that raises in a signal handler
             self.cancel()
             raise
         return self._take(answer)
@@ -57,7 +59,11 @@ class Answer(Generic[R_co]):
         Cancelling a coroutine that awaits the answer does the same.
         """
         self._is_awaited = True
-        self.future.abandon()
+        if not self.future.is_abandoned:
+            self.future.abandon()
+
+    def _give_up(self) -> None:
+        self.cancel()
 
     def __await__(self) -> Generator[Any, None, R_co]:
         self._is_awaited = True

@@ -13,7 +13,7 @@ Nothing is buffered until the first reader arrives.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, Protocol
 from weakref import WeakValueDictionary
 
 from pyraft_fast.errors import ConfigError
@@ -75,6 +75,14 @@ class Whole:
         self.values: dict[str, Any] | None = None
 
 
+class Listener(Protocol):
+    """Is told what the feed is told, in the thread that applies the log."""
+
+    def changed(self, part: Part) -> None: ...
+    def expired(self, part: Part, name: str) -> None: ...
+    def replaced(self) -> None: ...
+
+
 NEVER: Final = (-1, 0)
 
 
@@ -85,6 +93,8 @@ class Feed:
         self._work = work  # reports changes once there is a reader
         self._store = work.store
         self.cluster: Callable[[], int] = lambda: 0  # the id of the node's cluster, once known
+        self.make_future: Callable[[Any], Future] = Future  # a test cluster has its own kind
+        self.listener: Listener | None = None
         self.has_ended = False  # the node has stopped
         self.next = 0  # number of the next change
         self._first = 0  # number of the oldest buffered change
@@ -103,11 +113,15 @@ class Feed:
         for name, stored in part.changes.items():
             if name != VERSION or isinstance(part, StoredDict):
                 self._add(part, name, stored)
+        if self.listener is not None:
+            self.listener.changed(part)
         self._wake()
 
     def expired(self, part: Part, name: str) -> None:
         """Record that an item expired."""
         self._add(part, name, None)
+        if self.listener is not None:
+            self.listener.expired(part, name)
         self._wake()
 
     def _add(self, part: Part, name: str, stored: Any) -> None:
@@ -144,7 +158,25 @@ class Feed:
         self._first = self.next
         self._missing = self._store.version + 1, 0
         self.has_ended = False
+        if self.listener is not None:
+            self.listener.replaced()
         self._wake()
+
+    def history(self) -> tuple[tuple[int, int], list[Record]]:
+        """The newest change that may be missing, and those after it. Call it between entries."""
+        self._switch_on()
+        return self._missing, list(self._records.values())
+
+    def restore(self, missing: tuple[int, int], records: list[Record]) -> None:
+        """Continue from the `history` of another process's feed."""
+        self.keep()
+        self.replaced()
+        for record in records:
+            self._records[self.next] = record
+            self._bytes += _size(record.stored)
+            self.next += 1
+        self._entry, self._place = records[-1][:2] if records else (0, 0)
+        self._missing = missing
 
     def end(self) -> None:
         """The node has stopped. Readers get the remaining changes and then finish."""
@@ -160,9 +192,7 @@ class Feed:
 
         It takes about 40 ms for a million items. Readers share the copy until an item changes.
         """
-        if self._work.feed is None:  # safe to switch on: we are between two entries
-            self._work.feed = self
-            self.replaced()
+        self._switch_on()
         whole = Whole(self._store.version, self.next)
         fields = machine._fields
         tables = [part for part in vars(machine).values() if isinstance(part, StoredDict)]
@@ -173,6 +203,11 @@ class Feed:
         else:
             whole.parts = [self._freeze(part) for part in (fields, *tables)]
         return whole
+
+    def _switch_on(self) -> None:
+        if self._work.feed is None:  # safe, because we are between two entries
+            self._work.feed = self
+            self.replaced()
 
     def _freeze(self, part: Part) -> FrozenItems:
         frozen = self._frozen.get(part.title)
@@ -203,7 +238,7 @@ class Feed:
 
     def wait(self, number: int) -> Future:
         """A future that completes when this change may exist. Cancel it with `leave`."""
-        waiting = Future(("change", number))
+        waiting = self.make_future(("changes", number))
         self._waiting[waiting] = None
         if self.next != number or self.has_ended:  # it happened before we were registered
             self.leave(waiting)

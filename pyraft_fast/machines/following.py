@@ -13,10 +13,10 @@ import contextlib
 import time
 from collections.abc import Callable, Generator
 from functools import partial
-from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from pyraft_fast.errors import SURELY_NOT
-from pyraft_fast.future import Future, in_thread
+from pyraft_fast.future import Future, Pending, in_thread
 from pyraft_fast.machines.commands import Machines, changed_key
 from pyraft_fast.machines.feed import Position, Record, Whole, field_of
 from pyraft_fast.machines.frozen import LazyItems, key_of
@@ -113,8 +113,7 @@ class Changes:
             while True:
                 step = next(steps)
                 if isinstance(step, Future):
-                    with contextlib.suppress(Exception):  # `_steps` looks at the answer
-                        step.get(None)
+                    _wait_for(step)
                 else:
                     time.sleep(step)
         except StopIteration as end:
@@ -193,6 +192,15 @@ class Changes:
         return Change(self._kind, None, None, state, self.position)
 
 
+def _wait_for(future: Future) -> None:
+    """Wait without raising the answer. Other exceptions, as from a signal handler, get through."""
+    try:
+        future.get(None)
+    except Exception:
+        if not isinstance(future.value, BaseException):
+            raise
+
+
 def state_of(whole: Whole, is_lazy: bool) -> dict[str, Any]:
     """The values of all fields of a machine."""
     state: dict[str, Any] = {}
@@ -212,7 +220,7 @@ def state_of(whole: Whole, is_lazy: bool) -> dict[str, Any]:
     return state
 
 
-class Condition(Generic[T]):
+class Condition(Pending[T]):
     """The value of a condition once it becomes true. Await it, or call `get`."""
 
     __slots__ = ("_look", "_seconds")
@@ -234,6 +242,9 @@ class Condition(Generic[T]):
         finally:
             self._look.leave()
         return self._take(found)
+
+    def _give_up(self) -> None:
+        self._look.leave()
 
     def _take(self, found: Any) -> T:
         if found is LATE:

@@ -7,6 +7,7 @@
 - `plugin`, `checking`: the pytest fixture, and the comparison after each test
 - `cluster`, `entries`: the object that tests use, and its log
 - `replica`: one node, built from the parts of a real one
+- `nodes`, `replies`: that node and its futures, as a program sees them
 - `timeline`: an event loop with a simulated clock
 - `history`, `report`: what each command did, where replicas differed, and the failure message
 - `programs`: the machines and handlers under test

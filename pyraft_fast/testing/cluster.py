@@ -7,7 +7,9 @@ through one node and the log into the data of all, and its reply is ready when t
 from __future__ import annotations
 
 import contextlib
+import math
 import os
+import shutil
 import tempfile
 import threading
 import warnings
@@ -16,20 +18,28 @@ from datetime import datetime, timedelta, timezone
 from typing import Any, Final, TypeVar
 
 from pyraft_fast import _entry
-from pyraft_fast.errors import ConfigError, NoAnswer, RaftException
+from pyraft_fast.errors import (
+    ClusterDown,
+    ConfigError,
+    MembershipError,
+    NoAnswer,
+    RaftException,
+    program_frames,
+)
 from pyraft_fast.future import Future
 from pyraft_fast.machines.calls import Ask, Calls
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import shape_of
 from pyraft_fast.node import RaftNode
-from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.testing.elsewhere import NotRun, elsewhere
 from pyraft_fast.testing.entries import Entries, Saved
 from pyraft_fast.testing.history import History
 from pyraft_fast.testing.importing import stop_script
+from pyraft_fast.testing.nodes import become, handlers_of, stand_in
 from pyraft_fast.testing.programs import NotFound, Program
 from pyraft_fast.testing.replay import play
 from pyraft_fast.testing.replica import Replica
+from pyraft_fast.testing.replies import Reply
 from pyraft_fast.testing.report import Differs, text_of
 from pyraft_fast.testing.timeline import Timeline
 from pyraft_fast.worker.data.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
@@ -67,6 +77,7 @@ class Cluster:
             raise ConfigError(f"a cluster needs at least one node, not {nodes}")
         self._lock = threading.RLock()
         self.thread = threading.get_ident()  # the thread that is using the cluster
+        self._test_thread = self.thread
         self._timeline = Timeline()
         self._history = History()
         self._program = Program(self._is_used)
@@ -75,6 +86,8 @@ class Cluster:
         self._folder: tempfile.TemporaryDirectory[str] | None = None
         self._snapshot = Saved()  # the newest
         self._starts = 1
+        self._held: dict[RaftNode, int] = {}  # nodes that the test has, which outlive restarts
+        self._restores: list[Callable[[], None]] = []  # of the nodes that were replaced
         self._replicas = [self._make(number) for number in range(1, nodes + 1)]
         self._lead(self._replicas[0])
         self._agree()
@@ -105,7 +118,7 @@ class Cluster:
 
     def _migrate(self) -> None:
         """Record the schemas of the machines, and run the migrations that are due."""
-        versions = self.node.machines.versions
+        versions = self._leader.node.machines.versions
         for lineage in versions.lineages.values():
             for words in versions.entries_at_once(lineage):
                 self._write_system(words)
@@ -138,10 +151,11 @@ class Cluster:
         return answer_of(self._submit(words))
 
     def _call(self, words: list[Any]) -> Future:
-        return self.node.machines.pinning(self._submit)(words)
+        return self._leader.node.machines.pinning(self._submit)(words)
 
     def _submit(self, words: Sequence[Any]) -> Future:
-        return self.node.engine.submit(words)
+        answer: Future = self._leader.node.engine.submit(words)
+        return answer
 
     @property
     def handlers(self) -> Program:
@@ -150,8 +164,22 @@ class Cluster:
 
     @property
     def node(self) -> RaftNode:
-        """The current leader, for code that needs a node. `request`, `sync` and the like work."""
+        """The current leader, for code that needs a node."""
+        self._held[self._leader.node] = self._leader.number
         return self._leader.node
+
+    def replace(self, node: RaftNode) -> None:
+        """Turn a program's own node into node 1 of this cluster, until the cluster is closed.
+
+        The cluster gets its machines and handlers. The object stays the same, so it does not matter
+        where the program has imported it, or which of its commands are bound to routes.
+        """
+        with self._working():
+            for kind in node.machines:
+                self._program.add(kind)
+            self._program.update(handlers_of(node))
+            self._restores.append(stand_in(node, self._replicas[0].node))
+            self._held[node] = 1
 
     # Faults and time
 
@@ -175,9 +203,7 @@ class Cluster:
 
     def _step(self, until: float) -> bool:
         """Advance to the next event. Returns False if there is none before `until`."""
-        due_ms = self._leader.node.store.databases.next_deadline_ms()
-        due = until if due_ms is None else (due_ms - _ms(0)) / 1000
-        timer = self._timeline.next_timer
+        due, timer = self._next_expiry, self._timeline.next_timer
         at = min(due, until if timer is None else timer)
         if at >= until:
             return False
@@ -186,6 +212,12 @@ class Cluster:
             self._tick()
         self._settle()
         return True
+
+    @property
+    def _next_expiry(self) -> float:
+        """When the next item expires. Only a log entry can remove it, which takes a majority."""
+        due_ms = self._leader.node.store.databases.next_deadline_ms()
+        return math.inf if due_ms is None or not self._has_majority else (due_ms - _ms(0)) / 1000
 
     def _tick(self) -> None:
         """Append an empty entry, which advances the log's clock."""
@@ -203,12 +235,22 @@ class Cluster:
     def _lead(self, leader: Replica) -> None:
         self._leader = leader
         self._term += 1
-        for one in self._replicas:
-            role = "leader" if one is leader else "follower"
-            one.role = one.role._replace(
-                role=role, term=self._term, leader_nid=leader.node.nid, leader_addr=leader.node.addr
-            )
+        self._assign_roles()
         self._tick()
+
+    def _assign_roles(self) -> None:
+        """A node without a majority knows no leader, as a real one does after a moment."""
+        leader = self._leader.node
+        for one in self._replicas:
+            is_served = self._has_majority and not one.is_cut
+            role = "leader" if one is self._leader else "follower"
+            one.role = one.role._replace(
+                role=role if is_served else "candidate",
+                term=self._term,
+                leader_nid=leader.nid if is_served else "",
+                leader_addr=leader.addr if is_served else "",
+            )
+            one.serve(is_served)
 
     @contextlib.contextmanager
     def cut(self, node: int, *more: int) -> Iterator[None]:
@@ -240,8 +282,7 @@ class Cluster:
 
     def _reach(self) -> None:
         """Adjust to a change in which nodes are reachable."""
-        for one in self._replicas:
-            one.serve(self._has_majority and not one.is_cut)
+        self._assign_roles()
         if self._leader.is_cut and self._has_majority:
             self.change_leader()
         self._settle()
@@ -286,6 +327,8 @@ class Cluster:
             new.is_cut = old.is_cut
             if saved.path:
                 new.load(saved.path)
+        for node, number in self._held.items():
+            become(node, self._replica(number).node)
         self._lead(self._now(self._leader))
 
     def _write_snapshot(self) -> Saved:
@@ -317,30 +360,86 @@ class Cluster:
                 lambda: replica.read_queue.came_back(context, index, now_ms, replica.applier.index)
             )
 
-    def submit(self, replica: Replica, call: Call) -> None:
-        """Run a call on a replica."""
+    @property
+    def size(self) -> int:
+        """The number of nodes."""
+        return len(self._replicas)
+
+    @property
+    def records(self) -> list[bytes]:
+        """The entries of the log."""
+        return self._entries.records
+
+    def is_test_thread(self) -> bool:
+        """Whether the caller is in the thread that created the cluster."""
+        return self._test_thread == threading.get_ident()
+
+    def run(self, replica: Replica, action: Callable[[Replica], object]) -> None:
+        """Run an action on a replica, and then all that follows from it at the current time."""
         with self._working():
-            self._now(replica).front.calls.submit(call)
+            action(self._now(replica))
+            self._settle()
+
+    def settle(self) -> None:
+        """Run whatever is due now."""
+        with self._working():
             self._settle()
 
     def _now(self, replica: Replica) -> Replica:
         """The replica that has replaced this one after restarts, or else itself."""
         return self._replicas[replica.number - 1]
 
-    def wait_for(self, future: Future, seconds: float | None) -> None:
-        """Advance the clock until the future is done."""
+    def transfer(self, nid: str) -> bool:
+        """Make a node the leader, or the next one. Raises RaftException."""
+        chosen = next((one for one in self._replicas if one.node.nid == nid), None)
+        if not self._has_majority:
+            raise ClusterDown("there is no leader to hand over")
+        if not nid:
+            self.change_leader()
+        elif chosen is None or chosen.is_cut:
+            raise MembershipError(f"node {nid} is not a member that can be reached")
+        else:
+            self._lead(chosen)
+        return True
+
+    def checkpoint(self, replica: Replica, filename: str | None) -> str:
+        """Write a snapshot, and return the path of it or of its copy."""
+        path = self._write_snapshot().path
+        self._now(replica).snapshot_index = self._leader.applier.index
+        return path if filename is None else str(shutil.copyfile(path, filename))
+
+    def wait_for(self, future: Reply, seconds: float | None) -> bool:
+        """Advance the clock until the future is done.
+
+        Returns False in another thread than the test's, if only a write can end the wait.
+        """
         with self._working():
-            until = None if seconds is None else self._timeline.seconds + seconds
+            until = math.inf if seconds is None else self._timeline.seconds + seconds
             while not future.done():
+                if future.blocked_until() == math.inf and not self.is_test_thread():
+                    return False
                 timer = self._timeline.next_timer
-                if until is not None and (timer is None or timer > until):
+                at = min(self._next_expiry, math.inf if timer is None else timer)
+                if at > until:
                     raise NoAnswer(f"no answer within {seconds} s of the cluster's time")
-                if timer is None:
+                if at == math.inf:
                     raise RaftException(
-                        f"{future.cmd[0]} would wait forever: call it with "
+                        f"{future.cmd[0]} would wait forever: write first, or call it with "
                         "`cluster.later`, write, and then get the answer"
                     )
+                self._step(at + ENTRY_SECONDS)
+            return True
+
+    def run_until_blocked(self, future: Reply) -> float:
+        """Advance the clock until a command is answered or blocks. Returns how long it blocks."""
+        with self._working():
+            while not future.done() and future.blocked_until() is None:
+                timer = self._timeline.next_timer
+                if timer is None:
+                    break
                 self._step(timer + ENTRY_SECONDS)
+            until = None if future.done() else future.blocked_until()
+            return math.inf if until is None else until - self._timeline.seconds
 
     def _deliver(self) -> None:
         """Apply the log on every reachable node."""
@@ -414,7 +513,14 @@ class Cluster:
             self.close()
 
     def close(self) -> None:
-        """Remove the snapshot files."""
+        """End the waits of other threads, restore replaced nodes, and remove the snapshots."""
+        with self._working():
+            for one in self._replicas:
+                one.node.shutdown()
+                one.waits.end_all(ClusterDown("the test cluster was closed"))
+            while self._restores:
+                self._restores.pop()()
+            self._held.clear()
         if self._folder is not None:
             self._folder.cleanup()
 
@@ -425,7 +531,7 @@ def answer_of(answer: Any) -> Any:
     try:
         return answer.get(None)
     except RaftException as error:
-        raise error.with_traceback(None) from error.__cause__
+        raise error.with_traceback(program_frames(error.__traceback__)) from error.__cause__
 
 
 class AtOnce:

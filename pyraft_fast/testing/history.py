@@ -17,6 +17,7 @@ from pyraft_fast.replay.showing import TEXT, Held, held_by, pack_value
 from pyraft_fast.replay.touching import Touching
 from pyraft_fast.replay.watching import Function
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
+from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.data.agreement import unpinned
 from pyraft_fast.worker.data.codes import PLAIN
 from pyraft_fast.worker.data.store import Store
@@ -72,9 +73,7 @@ class History:
         if not isinstance(error, (Exception, SystemExit)):
             self.ended = error  # meant for the test run, not for the handler
         known = Row(name, str, 1, UNLIMITED, {name: 1})  # counts as seen, so it is not logged
-        failure = known.failure(error)
-        failure.__cause__ = error
-        return failure
+        return known.failure(error)
 
 
 class Recorder:
@@ -88,6 +87,8 @@ class Recorder:
 
     def watch(self, row: Row) -> Function:
         """Wrap a row so that its runs are recorded; see `replay.watching.Watcher`."""
+        if row.name == ONCE:  # the write that it carries is recorded
+            return row.perform
         touching = Touching(self._store, row.offset)
 
         def run(node: Any, words: list[Any]) -> Any:

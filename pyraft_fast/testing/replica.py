@@ -9,12 +9,21 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Sequence
-from typing import Any, Final, Protocol
+from functools import partial
+from typing import Any, Final, Protocol, TypeVar
 
 from pyraft_fast._entry import header
-from pyraft_fast.errors import ClusterDown, CommandError, RaftException
+from pyraft_fast.client.retrying import Retrier
+from pyraft_fast.errors import (
+    ClusterDown,
+    CommandError,
+    MembershipError,
+    RaftException,
+    StorageError,
+)
 from pyraft_fast.future import Future
-from pyraft_fast.node import RaftNode
+from pyraft_fast.machines.commands import Machines
+from pyraft_fast.machines.machine import Machine
 from pyraft_fast.replay.watching import Watch
 from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.clients.connection_commands import COMMANDS
@@ -23,28 +32,36 @@ from pyraft_fast.serving.clients.waiting import Waits
 from pyraft_fast.serving.process.engine import Engine
 from pyraft_fast.serving.process.facts import gather
 from pyraft_fast.serving.replica.apply import Applier
+from pyraft_fast.serving.replica.members import Member, Members
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import SWEEP_SECONDS, Proposer
 from pyraft_fast.serving.replica.reader import Reader
 from pyraft_fast.serving.replica.reads import ReadQueue
 from pyraft_fast.serving.replica.roles import LETTERS, NO_ROLE
+from pyraft_fast.serving.replica.row import UNLIMITED, Row
 from pyraft_fast.serving.replica.rows import Rows
 from pyraft_fast.serving.upgrades.programs import is_built_in
 from pyraft_fast.serving.upgrades.versions import VersionOwner, Versions
 from pyraft_fast.storage.disk import OsDisk
 from pyraft_fast.storage.snapshot import write_snapshot
 from pyraft_fast.testing.history import History, Recorder
+from pyraft_fast.testing.nodes import SimulatedNode
 from pyraft_fast.testing.programs import BuiltIn, Program
+from pyraft_fast.testing.replies import NextChange, Reply, Time
+from pyraft_fast.worker.commands.once import Once
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, unpinned
 from pyraft_fast.worker.data.copies import copied
+from pyraft_fast.worker.waiting import Look
 from pyraft_fast.worker.worker import MergedWorker
 
-PORT: Final = 5010  # only for node addresses; nothing listens on it
+M = TypeVar("M", bound=Machine)
+PORT: Final = 5010
+STATUS: Final = ("cluster", "leader_addr", "learners", "role", "term", "voters")
 CLUSTER: Final = 1
 Function = Callable[..., Any]
 
 
-class Log(Protocol):
+class Log(Time, Protocol):
     """What a replica needs from its cluster."""
 
     @property
@@ -57,11 +74,21 @@ class Log(Protocol):
     def ask_index(self, replica: Replica, context: int) -> None:
         """Release this round of reads once the replica has applied everything committed so far."""
 
-    def submit(self, replica: Replica, call: Call) -> None:
-        """Run a command as if it had been sent to this replica."""
+    @property
+    def size(self) -> int:
+        """The number of nodes."""
 
-    def wait_for(self, future: Future, seconds: float | None) -> None:
-        """Let time pass until there is an answer."""
+    def is_test_thread(self) -> bool:
+        """Whether the caller is in the thread that created the cluster."""
+
+    def run(self, replica: Replica, action: Callable[[Replica], object]) -> None:
+        """Run an action on a replica, and then all that follows from it at the current time."""
+
+    def transfer(self, nid: str) -> bool:
+        """Make a node the leader, or the next one. Raises RaftException."""
+
+    def checkpoint(self, replica: Replica, filename: str | None) -> str:
+        """Write a snapshot, and return the path of it or of its copy."""
 
 
 class SameProgram(Versions):
@@ -100,57 +127,164 @@ class Reads(Rows):
         return read
 
 
-class Reply(Future):
-    """The answer to a command. Waiting for it advances simulated time, not real time."""
-
-    __slots__ = ("log",)
-
-    log: Log
-
-    def get(self, timeout: float | None = None) -> Any:
-        """See `Future`."""
-        if not self.done():
-            self.log.wait_for(self, timeout)
-        return super().get(0)
-
-
 class Seat(Engine):
     """Replaces a node's engine, and passes its commands to the replica."""
 
     def __init__(self, replica: Replica) -> None:
         super().__init__(replica.node, replica.node.settings)
         self._replica = replica
+        self.log = replica.log
         self._service = replica  # type: ignore[assignment]  # as far as it is asked
 
     def in_loop(self) -> bool:
         """See `Engine`."""
-        return self._replica.log.thread == threading.get_ident()
+        return self.log.thread == threading.get_ident()
+
+    @property
+    def is_handling(self) -> bool:
+        """Whether the caller is a handler of this node."""
+        return self._replica.handling and self.in_loop()
 
     @property
     def snapshot_index(self) -> int:
-        """Always 0, because the test cluster manages snapshots itself."""
-        return 0
+        """See `Engine`."""
+        return self._replica.snapshot_index
+
+    @property
+    def members(self) -> Members:
+        """See `Engine`."""
+        numbers = range(1, self.log.size + 1)
+        return Members(CLUSTER, tuple(Member(str(n), addr_of(n), n, "voter") for n in numbers), ())
 
     def facts(self) -> dict[str, Any]:
         """The node's facts, without those about clients, files and the consensus process."""
-        known = gather(self._host, self.settings, None)
-        state = LETTERS.get(self.role, "c")
-        return {**known, "role": self.role, "state": state, "index": self.applied_index}
+        role, index, members = self._replica.role, self.applied_index, self.members.members
+        return {
+            **gather(self._host, self.settings, None),
+            "role": role.role, "state": LETTERS.get(role.role, "c"), "term": role.term,
+            "index": index, "commit_index": index, "cluster": CLUSTER, "serving": role.serving,
+            "leader_nid": role.leader_nid, "leader_addr": role.leader_addr,
+            "members": [{"nid": one.nid, "addr": one.addr, "role": one.role} for one in members],
+            "voters": [one.nid for one in members], "learners": [],
+        }  # fmt: skip
 
     def reset_stats(self) -> None:
         """See `Engine`."""
 
     def submit(self, words: Sequence[Any], offset: int = 0) -> Future:
         """See `Engine`."""
-        if self._replica.handling and self.in_loop():
+        if self.is_handling:
             return super().submit(words, offset)
-        reply = Reply(words, offset)
-        reply.log = self._replica.log
+        reply = Reply(self.log, words, offset)
         if isinstance(words, (str, bytes)):
             reply.set(CommandError(f"a command is a list of words, not {words!r:.200}"))
         else:
-            self._replica.log.submit(self._replica, Call(copied([*words]), offset, reply))
+            call = Call(copied([*words]), offset, reply)
+            self.log.run(self._replica, lambda replica: replica.call(call))
         return reply
+
+    def read(self, name: str, function: Callable[[], Any]) -> Look:
+        """See `Engine`."""
+        if name == "changes" and not self._replica.role.serving and self.log.is_test_thread():
+            raise ClusterDown("the whole state cannot be read while the node has no majority")
+        reply = Reply(self.log, (name,))
+
+        def begin(replica: Replica) -> None:
+            row = Row(name, lambda node, words: function(), 1, UNLIMITED, replica.rows.failures)
+            row.read = True
+            waiting = replica.waits.begin(row, [name], 0)
+            reply.follow(waiting, lambda value: value)
+            reply.parked(waiting.abandon)
+
+        self.log.run(self._replica, begin)
+        return reply
+
+    def catch_up(self) -> Future:
+        """See `Engine`."""
+        return self.submit(["RAFT.CLOCK"])
+
+    def status(self) -> Future:
+        """The main figures that consensus would report."""
+        facts = self.facts()
+        status = {name: facts[name] for name in STATUS}
+        return _answered({**status, "leader": facts["leader_nid"], "commit": facts["index"]})
+
+    def transfer(self, nid: str = "") -> Future:
+        """See `Engine`."""
+        return self._request(lambda: self.log.transfer(nid))
+
+    def checkpoint(self, filename: str | None = None) -> Future:
+        """See `Engine`."""
+        return self._request(lambda: self.log.checkpoint(self._replica, filename))
+
+    def _request(self, action: Callable[[], Any]) -> Future:
+        """Run an action in the cluster's next turn, since a handler may be asking for it."""
+        reply = Reply(self.log, ("request",))
+
+        def act() -> None:
+            try:
+                reply.set(action())
+            except RaftException as error:
+                reply.set(error)
+            except OSError as error:
+                reply.set(StorageError(str(error), error.errno))
+
+        self._replica.loop.call_soon(act)
+        if not self.is_handling:
+            self.log.settle()
+        return reply
+
+    def change(self, op: str, nid: str, addr: str = "") -> Future:
+        """Refuse, because the members are fixed."""
+        text = "a test cluster keeps its members; choose their number with Cluster(nodes=N)"
+        return _answered(MembershipError(text))
+
+    def begin_backup(self) -> Future:
+        """Refuse, because no client could download it."""
+        return _answered(CommandError("a test cluster makes no backups; use node.checkpoint(path)"))
+
+    def read_backup(self, name: str, offset: int) -> Future:
+        """See `begin_backup`."""
+        return self.begin_backup()
+
+
+def _answered(value: Any) -> Future:
+    future = Future()
+    future.set(value)
+    return future
+
+
+def addr_of(number: int) -> str:
+    """The address of a replica. Nothing listens on it."""
+    return f"127.0.0.1:{PORT + 10 * number}"
+
+
+class SimulatedRetrier(Retrier):
+    """Retries on the cluster's time."""
+
+    def __init__(self, replica: Replica) -> None:
+        super().__init__(replica.node, replica.loop)
+        self._replica = replica
+
+    def ask(self, timeout: float, words: list[Any]) -> Future:
+        """See `Retrier`."""
+        log, ask, asked = self._replica.log, super().ask, []
+        if self.node.engine.is_handling:
+            return ask(timeout, words)
+        log.run(self._replica, lambda _: asked.append(Reply.following(log, ask(timeout, words))))
+        return asked[0]
+
+
+class AnyMachines(Machines):
+    """Adds a machine to the whole cluster when a test first uses it on a node."""
+
+    program: Program
+
+    def find(self, kind: type[M]) -> M:
+        """See `Machines`."""
+        if kind not in self and not self._node.engine.is_handling:  # type: ignore[attr-defined]
+            self.program.add(kind)
+        return super().find(kind)
 
 
 class Unsynced(OsDisk):
@@ -178,11 +312,11 @@ class Replica:
         self.log = log
         self.is_cut = False
         worker = MergedWorker(None, BuiltIn())
-        node = self.node = RaftNode(str(number), f"127.0.0.1:{PORT + 10 * number}", worker=worker)
+        node = self.node = SimulatedNode(str(number), addr_of(number), worker=worker)
         self.role = NO_ROLE._replace(role="follower", term=1, serving=True)
         self.status: dict[str, Any] = {}
-        self.started_ms = 0
-        self._loop = loop
+        self.started_ms = self.snapshot_index = 0
+        self.loop = loop
         self._is_armed = False
         self.dirty: list[Origin] = []
         versions = SameProgram(node, loop, VersionOwner(), node.settings.folder)
@@ -199,9 +333,16 @@ class Replica:
         self.front = Front(loop, self.rows, reader, lambda: None)
         self.shard = self  # it plays both parts for the engine
         self.waits = self.rows.waits = Waits(loop, self.front)
+        node.store.databases.once = Once(node.store, self.applier.carry)
         node.engine = Seat(self)
         program.install(node)
         if start:
+            machines: Any = node.machines
+            machines.__class__, machines.program = AnyMachines, program
+            node.machines.feed.make_future = partial(NextChange, log)
+            node.machines.feed.cluster = lambda: CLUSTER
+            node.machines.feed.keep()
+            vars(node)["_retrier"] = SimulatedRetrier(self)
             self.proposer.new_session(start, self)
             self.serve(True)
 
@@ -236,7 +377,7 @@ class Replica:
         return self.applier.applying or self.front.reader.alone or self.front.reader.reading
 
     def call(self, call: Call) -> None:
-        """Submit a command on behalf of a handler."""
+        """Submit a command of the program."""
         self.front.calls.submit(call)
 
     # The log
@@ -269,11 +410,11 @@ class Replica:
         """Start checking for timeouts, now that a caller is waiting."""
         if not self._is_armed:
             self._is_armed = True
-            self._loop.call_later(SWEEP_SECONDS, self._sweep)
+            self.loop.call_later(SWEEP_SECONDS, self._sweep)
 
     def _sweep(self) -> None:
         self._is_armed = False
-        now = self._loop.time()
+        now = self.loop.time()
         self.proposer.sweep(now)
         self.read_queue.sweep(now)
         if not (self.proposer.idle and self.read_queue.idle):
@@ -294,6 +435,7 @@ class Replica:
     def stop(self) -> None:
         """Stop the replica, and fail all pending calls."""
         error = ClusterDown(f"node {self.number} was restarted")
+        self.node.machines.feed.end()
         self.waits.end_all(error)
         self.proposer.drop_session(error)
         self.read_queue.refuse_all(error)

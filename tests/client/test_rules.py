@@ -32,7 +32,7 @@ SLOTS = [[0, 16383, ["127.0.0.1", 5020, "b", []], ["127.0.0.1", 5030, "c", []], 
 def greeted(now: float = 100.0, clock_ms: int = 7_000_000, **options: Any) -> Cluster:
     """A client that was given one address, and has learned of all three members."""
     cluster = Cluster(str(ONE), **options)
-    cluster.greeted([{}, "OK", clock_ms, "OK", SLOTS, "OK"], now, now)
+    cluster.greeted([{}, "OK", clock_ms, "OK", SLOTS, "OK", "OK"], now, now)
     return cluster
 
 
@@ -142,13 +142,15 @@ def test_nodes_that_are_too_old_are_left() -> None:
     cluster = Cluster(str(ONE))
     old = ReplyError("ERR unknown command 'RAFT.CLOCK'")
     with pytest.raises(TryAgain, match="too old"):
-        cluster.greeted([{}, "OK", old, "OK", SLOTS, "OK"], 0.0, 0.0)
+        cluster.greeted([{}, "OK", old, "OK", SLOTS, "OK", "OK"], 0.0, 0.0)
     assert cluster.members == [ONE]
 
 
 def test_a_user_who_may_not_ask_for_the_others_has_those_that_were_given() -> None:
     cluster = Cluster([str(ONE), str(TWO)])
-    cluster.greeted([{}, "OK", 7, "OK", ReplyError("NOPERM this user has no"), "OK"], 0.0, 0.0)
+    cluster.greeted(
+        [{}, "OK", 7, "OK", ReplyError("NOPERM this user has no"), "OK", "OK"], 0.0, 0.0
+    )
     assert cluster.members == [ONE, TWO]
 
 
@@ -157,11 +159,11 @@ def test_the_best_look_at_the_clock_counts_until_it_is_another() -> None:
     looks = [(1000, 0.0, 3.0, 1000), (5000, 4.0, 4.1, 5000), (9000, 8.0, 9.0, 9000),
              (90_000, 10.0, 12.0, 90_000)]  # fmt: skip
     for clock_ms, sent, received, wanted_ms in looks:
-        cluster.greeted([{}, "OK", clock_ms, "OK", SLOTS, "OK"], sent, received)
+        cluster.greeted([{}, "OK", clock_ms, "OK", SLOTS, "OK", "OK"], sent, received)
         assert cluster.clock_ms(sent) == wanted_ms + 1
-    cluster.greeted([{}, "OK", 93_500, "OK", SLOTS, "OK"], 13.0, 14.0)
+    cluster.greeted([{}, "OK", 93_500, "OK", SLOTS, "OK", "OK"], 13.0, 14.0)
     assert cluster.clock_ms(13.0) == 93_501, "it took less time"
-    cluster.greeted([{}, "OK", 96_000, "OK", SLOTS, "OK"], 15.0, 17.0)
+    cluster.greeted([{}, "OK", 96_000, "OK", SLOTS, "OK", "OK"], 15.0, 17.0)
     assert cluster.clock_ms(15.0) == 95_501, "what is known fits, and is better"
 
 

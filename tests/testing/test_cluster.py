@@ -228,7 +228,7 @@ def test_code_that_takes_a_node_gets_one(cluster: Cluster) -> None:
     assert node.propose(["get", "count"]) == "1"
     assert "role:slave" in node.request("info", "replication")
     assert node.last_checkpoint == 0
-    assert node.get_peers() == {}
+    assert [*node.get_peers()] == ["2", "3"]
     with pytest.raises(CommandError, match="a command is a list of words"):
         node.propose("get")
 

@@ -28,6 +28,10 @@ def too_many_calls() -> TryAgain:
     )
 
 
+def _late_answer(value: Any) -> Any:
+    return None if value is NIL_ARRAY else handed_out(value)
+
+
 class Call(Origin):
     """One in-process command and the future of its answer."""
 
@@ -61,7 +65,7 @@ class Call(Origin):
             self.calls.count -= 1
             self.calls = None
         if isinstance(value, Future):
-            self.future.follow(value, handed_out)
+            self.future.follow(value, _late_answer)
         else:
             self.future.set(None if value is NIL_ARRAY else value)
 
@@ -120,7 +124,9 @@ class Calls:
             call.finish(verdict)
             return True
         row = row.chosen_by(words)
-        if not (row.write or row.read):
+        if row.whole is not row and call.future.is_abandoned:  # it would take a job for nobody
+            call.finish(None)
+        elif not (row.write or row.read):
             call.finish(handed_out(self.reader.run_alone(call, row, words)))
         elif self.count >= CALLS_MAX:
             call.finish(too_many_calls())

@@ -25,6 +25,7 @@ cdef class Connection(Origin):
     cdef public dict known
     cdef public int proto
     cdef public int mute
+    cdef public bint wants_details
     cdef public list held
     cdef public object late
     cdef public Py_ssize_t late_at

@@ -25,6 +25,7 @@ from pyraft_fast.address import address_of
 from pyraft_fast.errors import CommandError, ProtocolError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.limits import SUBSCRIBER_BYTES_MAX
+from pyraft_fast.protocol.failures import with_details
 from pyraft_fast.protocol.replies import NO_REPLY
 from pyraft_fast.serving.clients import monitoring, transactions
 from pyraft_fast.serving.clients.connection_commands import MUTE, SKIP, SPEAK
@@ -65,6 +66,7 @@ class Connection(Origin):
         self.socket: socket.socket | None = None
         self.proto = 2
         self.mute = SPEAK
+        self.wants_details = False  # about the program's exceptions; see `protocol.failures`
         self.held: list[list[str]] = []  # taken from the parser, not yet dispatched
         self.late: deque[tuple[int, Any]] = deque()  # (number of earlier answers, value)
         self.late_at = 0  # the value of `answered` at which the first late answer is due
@@ -434,7 +436,7 @@ class Connection(Origin):
 
     def deliver(self, value: Any, source: Any) -> None:
         self.answered += 1
-        if type(value) is dict or self.mute or self.closing:
+        if type(value) is dict or self.mute or self.closing or self.wants_details:
             self.emit(value, source)
         else:
             encode_into(self.out, value, self.proto, source)
@@ -552,6 +554,8 @@ class Connection(Origin):
     def emit(self, value: Any, source: Any = None) -> None:
         if self.transport is None:
             return
+        if self.wants_details and not self.caller.is_restricted:
+            value = with_details(value)
         if value.__class__ is dict and len(value) == 1 and self._control(value, source):
             return
         if self.mute:

@@ -130,6 +130,7 @@ def reset(connection: Connection, words: Words) -> Any:
     connection.proto = 2
     connection.name = ""
     connection.mute = SPEAK
+    connection.wants_details = False
     transactions.discard(connection)
     connection.front.monitors.pop(connection, None)
     _read_at(connection, connection.front.reader.read_queue.default)
@@ -236,7 +237,7 @@ def client_getname(connection: Connection, words: Words) -> Any:
 
 
 def client_setinfo(connection: Connection, words: Words) -> Any:
-    """CLIENT SETINFO LIB-NAME|LIB-VER value."""
+    """CLIENT SETINFO LIB-NAME|LIB-VER value, or CLIENT SETINFO ERRORS DETAILED."""
     field = words[2].lower()
     if not is_plain(words[3]):
         raise CommandError(f"{field} cannot contain spaces, newlines or special characters.")
@@ -244,6 +245,8 @@ def client_setinfo(connection: Connection, words: Words) -> Any:
         connection.lib_name = words[3]
     elif field == "lib-ver":
         connection.lib_ver = words[3]
+    elif field == "errors" and words[3].lower() == "detailed":
+        connection.wants_details = True
     else:
         raise CommandError(f"Unrecognized option '{words[2][:128]}'")
     return OK

@@ -5,7 +5,8 @@ run again. Commands that consume elements are woken oldest first, one per elemen
 woken together. A caller that finds nothing keeps its place. Waiting needs no log entry and no
 polling: only an attempt that finds something goes through the log.
 
-If a caller disconnects while an element is being taken for it, the element is put back.
+If a caller disconnects while an element is being taken for it, the element is put back. A caller
+in this process that stops waiting may ask again (see `Future`), so its waiter is only set aside.
 """
 
 from __future__ import annotations
@@ -16,8 +17,9 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from weakref import WeakSet
 
-from pyraft_fast.errors import SURELY_NOT, Moved, RaftException, WrongType
+from pyraft_fast.errors import SURELY_NOT, Moved, RaftException, TryAgain, WrongType
 from pyraft_fast.future import Future
 from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.clients.parked import Parked
@@ -43,8 +45,8 @@ class Waiter(Parked):
     """A blocked caller, and the future of its answer."""
 
     __slots__ = (
-        "born", "database", "has_missed", "is_trying", "keys", "pending_error", "row", "timer",
-        "wait", "waits",
+        "__weakref__", "born", "database", "has_missed", "has_resumed", "is_trying", "keys",
+        "pending_error", "row", "timer", "wait", "waits",
     )  # fmt: skip
 
     def __init__(self, waits: Waits, row: Row, words: Any, offset: int, now: float) -> None:
@@ -59,6 +61,7 @@ class Waiter(Parked):
         self.is_trying = False
         self.pending_error: RaftException | None = None  # if its attempt finds nothing
         self.has_missed = False  # a key was touched during the attempt
+        self.has_resumed = False  # its caller polls, and so will come for the answer
         self.timer: asyncio.TimerHandle | None = None
 
     def leave(self, answer: Any) -> None:
@@ -68,6 +71,32 @@ class Waiter(Parked):
         """Cancel the wait. Safe to call from any thread."""
         with contextlib.suppress(RuntimeError):  # a closed loop has no waiters
             self.waits.loop.call_soon_threadsafe(self.leave, None)
+
+    def done(self) -> bool:
+        """Whether it has its answer. Asking does not resume it: only its caller can do that."""
+        return self._done
+
+    def _pause_changed(self) -> None:
+        waits = self.waits
+        try:
+            waits.loop.call_soon_threadsafe(waits.pause if self.is_paused else waits.resume, self)
+        except RuntimeError:
+            self.set(TryAgain("the node is not running; the command was not executed"))
+
+    def _put_back(self) -> bool:
+        if not self.can_give_back(self.value):
+            return False
+        try:
+            self.waits.loop.call_soon_threadsafe(self.waits.give_back, self, self.value)
+        except RuntimeError:
+            return False
+        return True
+
+    def can_give_back(self, answer: Any) -> bool:
+        """Whether an answer holds elements that its command knows how to put back."""
+        if answer is None or answer is self.otherwise or isinstance(answer, BaseException):
+            return False
+        return give_back_of(self.row.function) is not None
 
 
 class Attempt(Call):
@@ -95,6 +124,7 @@ class Waits:
         self._queues: dict[int, dict[Any, Queues]] = {}
         self.put_back_elsewhere: Callable[[Any, int], None] | None = None  # in another group
         self.waiters: dict[Waiter, None] = {}
+        self._paused: WeakSet[Waiter] = WeakSet()  # only their callers' futures keep them
         self._new: deque[Waiter] = deque()  # their first attempt is yet to start
         self._starts = 0  # in this turn
 
@@ -138,7 +168,7 @@ class Waits:
             return None
 
     def _try(self, waiter: Waiter) -> None:
-        if waiter.is_trying or waiter.done():
+        if waiter.is_trying or waiter not in self.waiters:
             waiter.has_missed = True
             return
         words = self._words(waiter)
@@ -168,20 +198,46 @@ class Waits:
             self.end(waiter, waiter.pending_error)
             return
         if isinstance(value, Wait):  # it is parked
+            self.pause(waiter)
             if waiter.has_missed:  # the answer was on hold
                 self._try(waiter)
             return
         if isinstance(value, SURELY_NOT) and waiter.keys:
             self.loop.call_later(AGAIN_SECONDS, self._try, waiter)  # it keeps waiting
+            self.pause(waiter)
             return
         is_gone = waiter.done()
         keys = waiter.keys
-        self.end(waiter, value)
+        if waiter.is_paused and not waiter.has_resumed and waiter.can_give_back(value):
+            is_gone = True
+            self._set_aside(waiter)
+        else:
+            self.end(waiter, value)
         if is_gone and not isinstance(value, BaseException):
-            self._give_back(waiter, value)
+            self.give_back(waiter, value)
         self.touched({waiter.database: keys})  # there may be more for the next one
 
-    def _give_back(self, waiter: Waiter, value: Any) -> None:
+    def pause(self, waiter: Waiter) -> None:
+        """Set a waiter aside if its caller has stopped waiting. An attempt finishes first."""
+        if waiter.is_paused and not waiter.is_trying:
+            self._set_aside(waiter)
+
+    def _set_aside(self, waiter: Waiter) -> None:
+        if waiter in self.waiters:
+            self._remove(waiter)
+            waiter.keys, waiter.wait = (), None
+            self._paused.add(waiter)
+
+    def resume(self, waiter: Waiter) -> None:
+        """Try again for a caller that is back. Its timeout still counts from the call."""
+        waiter.has_resumed = True
+        if waiter in self._paused and not waiter.done():
+            self._paused.remove(waiter)
+            self.waiters[waiter] = None
+            self._try(waiter)
+
+    def give_back(self, waiter: Waiter, value: Any) -> None:
+        """Put back the elements that were taken for a caller that has gone."""
         words_of = give_back_of(waiter.row.function)
         for words in () if words_of is None else words_of(waiter.cmd, value):
             self._put_back(words, waiter.worker_offset)
@@ -214,12 +270,15 @@ class Waits:
 
     def end(self, waiter: Waiter, answer: Any) -> None:
         """Give a waiter its answer, if it has none."""
+        self._remove(waiter)
+        waiter.set(answer)
+
+    def _remove(self, waiter: Waiter) -> None:
         self.waiters.pop(waiter, None)
         if waiter.timer is not None:
             waiter.timer.cancel()
         if waiter.wait is not None and not waiter.done():
             self._leave(waiter, self._queues[waiter.database], _group_of(waiter.wait))
-        waiter.set(answer)
 
     def _leave(self, waiter: Waiter, queues: dict[Any, Queues], group: tuple[Any] | None) -> None:
         for key in waiter.keys:
@@ -238,7 +297,7 @@ class Waits:
 
     def end_all(self, error: RaftException) -> None:
         """Fail all waiters. One whose write is in flight and cannot be undone gets its result."""
-        for waiter in list(self.waiters):
+        for waiter in [*self.waiters, *self._paused]:
             row = waiter.row
             if waiter.is_trying and row.write and give_back_of(row.function) is None:
                 waiter.pending_error = error

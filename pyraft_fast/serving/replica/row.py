@@ -99,5 +99,6 @@ class Row(Signature):
         except Exception:  # a user's __str__ may raise
             text = "(no text)"
         told = HandlerError(f"handler {self.name!r} failed: {type(error).__name__}: {text}")
+        told.__cause__ = error
         self.tally.fail(told)
         return told

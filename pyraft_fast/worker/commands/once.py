@@ -15,6 +15,9 @@ gets the same command. If the first attempt is in the log, node 2 returns its an
 A session is kept for an hour after the deadline of its last write. If the session is unknown and
 the deadline has not passed, the write cannot have happened. Digests cover sequence numbers but not
 answers, because handlers may answer differently on each node.
+
+Of an exception, only the error line is stored. Every node saw the exception itself, and keeps the
+details of the latest ones in its own memory (`protocol.failures`).
 """
 
 from __future__ import annotations
@@ -34,6 +37,7 @@ from pyraft_fast.errors import (
     TryAgain,
 )
 from pyraft_fast.limits import ANSWER_BYTES_MAX, ANSWERS_BYTES_MAX, MIB, SESSIONS_MAX
+from pyraft_fast.protocol.failures import Failure, details_of
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.worker.data.agreement import MACHINES_LEVEL, unpinned
 from pyraft_fast.worker.records import OURS, WRITE, Commands
@@ -59,6 +63,7 @@ AHEAD_MS_MAX: Final = 24 * 60 * MINUTE_MS  # how far in the future a deadline ma
 WAITED_MS: Final = 10_000  # time allowed for a blocked write to reach the log once it wakes
 LOOK_BYTES: Final = 8 * MIB  # check the total size after storing this many bytes of answers
 SPELLINGS_MAX: Final = 4096  # size of the cache of command names
+DETAILS_MAX: Final = 1024  # sessions for which the details of an exception are kept
 
 
 class Once:
@@ -69,6 +74,7 @@ class Once:
         self._databases = store.databases
         self._sessions = store.databases.enter(SESSIONS)
         self._answers = store.databases.enter(ANSWERS).data
+        self._details: dict[str, tuple[int, str]] = {}  # by session, with the write's number
         self._execute = execute
         self._written = 0  # bytes of answers since the last size check
         self._known: dict[Any, tuple[int, int]] = {}  # writes, and how many words each takes
@@ -106,7 +112,15 @@ class Once:
         node.store.notes.touch((NAME, name))  # a retry may be blocked on another node
         encoded = _encoded(value)
         self._keep(name, encoded)
-        return {"bypass": encoded}
+        if not isinstance(value, RaftException):
+            return {"bypass": encoded}
+        details = details_of(value)
+        if details:
+            self._details.pop(name, None)
+            self._details[name] = number, details
+            if len(self._details) > DETAILS_MAX:
+                del self._details[next(iter(self._details))]
+        return {"bypass": Failure.of(encoded, details, value)}
 
     def find(self, name: str, number: int, until_ms: int) -> Any:
         """Return the stored answer of a repeated write, or None if the write may run now.
@@ -124,7 +138,8 @@ class Once:
                     f"write {number} of session {name} came again, and its answer is not known "
                     "any more"
                 )
-            return {"bypass": answer}
+            failed, details = self._details.get(name, (0, ""))
+            return {"bypass": Failure.of(answer, details) if failed == number else answer}
         late_ms = now_ms - until_ms
         if late_ms <= 0:
             return None
@@ -188,6 +203,7 @@ class Once:
 
     def _expired(self, name: str) -> None:
         self._answers.pop(name, None)
+        self._details.pop(name, None)
 
 
 def _note(name: str, number: int, until_ms: int, sessions: Store) -> None:

@@ -1,0 +1,143 @@
+"""How a program's exception travels to our own client: its classes, attributes and traceback.
+
+A connection asks for this with `CLIENT SETINFO ERRORS DETAILED`. It then gets such an error as
+`-RAFT.RAISED {...}`, with the usual error line inside the JSON. The details are only names and
+plain values, so reading them runs no code that the sender chooses.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import traceback
+from collections.abc import Callable
+from datetime import date, datetime, timedelta
+from decimal import Decimal
+from typing import Any, Final
+from uuid import UUID
+
+import msgspec
+
+from pyraft_fast.errors import HandlerError, RaftException, ReplyError, program_frames
+
+CODE: Final = "RAFT.RAISED"
+DETAILS_BYTES_MAX: Final = 16 * 1024  # beyond that, only the error line is sent
+VALUE_BYTES_MAX: Final = 2048  # of one attribute, or of all `args`
+ITEMS_MAX: Final = 256  # in a list or dict
+DEPTH_MAX: Final = 4
+FRAMES_MAX: Final = 20  # the innermost
+OS_FIELDS: Final = ("errno", "strerror", "filename")  # an OSError keeps them outside `__dict__`
+SCALARS: Final = {one.__name__: one for one in (bytes, date, datetime, timedelta, Decimal, UUID)}
+CONTAINERS: Final[dict[str, Callable[[Any], Any]]] = {
+    one.__name__: one for one in (list, tuple, set, frozenset, dict)
+}
+
+
+class Details(msgspec.Struct):
+    """What a client learns about an exception."""
+
+    line: str  # what other clients get
+    classes: list[tuple[str, str]]  # module and name of its class, and then of each base
+    args: Any
+    attributes: dict[str, Any]
+    frames: list[tuple[str, int, str]]  # file, line and function
+
+
+class Failure(bytes):
+    """An encoded error reply that has its details attached, and the error if that is at hand."""
+
+    details: str
+    error: RaftException | None
+
+    @classmethod
+    def of(cls, reply: bytes, details: str, error: RaftException | None = None) -> Failure:
+        """Attach the details to a reply."""
+        failure = cls(reply)
+        failure.details, failure.error = details, error
+        return failure
+
+
+def with_details(reply: Any) -> Any:
+    """The reply for a connection that has asked for details."""
+    details = ""
+    if isinstance(reply, RaftException):
+        details = details_of(reply)
+    elif type(reply) is dict and isinstance(reply.get("bypass"), Failure):
+        details = reply["bypass"].details
+    return ReplyError(details) if details else reply
+
+
+def details_of(error: RaftException) -> str:
+    """The detailed error line for an exception of the program; "" for one of our own."""
+    cause = error.__cause__
+    raised = cause if type(error) is HandlerError and cause is not None else error
+    frames = program_frames(raised.__traceback__)
+    if raised is error and frames is None and type(error).__module__.startswith("pyraft_fast."):
+        return ""
+    try:
+        text = msgspec.json.encode(_describe(error.wire(), raised, frames))
+    except Exception:  # the program's class may do anything, and no write must fail for it
+        return ""
+    return f"{CODE} {text.decode()}" if len(text) <= DETAILS_BYTES_MAX else ""
+
+
+def _describe(line: str, raised: BaseException, frames: Any) -> Details:
+    fields = dict(vars(raised))
+    if isinstance(raised, OSError):
+        fields.update((name, one) for name in OS_FIELDS if (one := getattr(raised, name)))
+    attributes = {}
+    for name, value in fields.items():
+        if name != "_is_value" and (packed := _pack_small(value)) is not None:
+            attributes[name] = packed
+    places = [
+        (frame.f_code.co_filename, number or 0, frame.f_code.co_name)
+        for frame, number in traceback.walk_tb(frames)
+    ]
+    return Details(
+        line,
+        [(str(one.__module__), one.__qualname__) for one in type(raised).__mro__[:-1]],
+        _pack_small(raised.args) or _pack((str(raised),), 0),
+        attributes,
+        places[-FRAMES_MAX:],
+    )
+
+
+def _pack_small(value: Any) -> Any:
+    """Like `_pack`, but None for a value that is too large or of another type."""
+    with contextlib.suppress(TypeError, ValueError, OverflowError):
+        packed = _pack(value, 0)
+        if len(msgspec.json.encode(packed)) <= VALUE_BYTES_MAX:
+            return packed
+    return None
+
+
+def _pack(value: Any, depth: int) -> Any:
+    """A value as [type, data], in terms of JSON. Raises TypeError."""
+    kind: Any = type(value)
+    name = kind.__name__
+    if value is None or isinstance(value, (str, int, float)):
+        return ["", value]
+    if SCALARS.get(name) is kind:
+        return [name, value]
+    if CONTAINERS.get(name) is not kind or len(value) > ITEMS_MAX or depth > DEPTH_MAX:
+        raise TypeError(name)
+    return [name, [_pack(one, depth + 1) for one in (value.items() if name == "dict" else value)]]
+
+
+def _unpack(packed: Any) -> Any:
+    name, data = packed
+    if name in CONTAINERS:
+        return CONTAINERS[name](map(_unpack, data))
+    return msgspec.convert(data, SCALARS[name]) if name else data
+
+
+def read_details(reply: ReplyError) -> tuple[ReplyError, Details | None]:
+    """Split an error reply into the usual one and its details, if it has any."""
+    if reply.code != CODE:
+        return reply, None
+    try:
+        details = msgspec.json.decode(str(reply)[len(CODE) :], type=Details)
+        details.args = tuple(_unpack(details.args))
+        details.attributes = {name: _unpack(one) for name, one in details.attributes.items()}
+    except (msgspec.DecodeError, LookupError, TypeError, ValueError, RecursionError):
+        return reply, None
+    return ReplyError(details.line), details

@@ -1,0 +1,90 @@
+"""The futures of a test cluster. Waiting for one advances simulated time, so that no test hangs."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Generator, Sequence
+from typing import Any, Protocol
+
+from pyraft_fast.future import Future
+from pyraft_fast.serving.clients.waiting import Waiter
+from pyraft_fast.worker.waiting import Look
+
+
+class Time(Protocol):
+    """What a reply needs from its cluster."""
+
+    def wait_for(self, future: Reply, seconds: float | None) -> bool:
+        """Let time pass until there is an answer. Returns False if the caller must wait itself."""
+
+    def run_until_blocked(self, future: Reply) -> float:
+        """Let time pass until a command is answered or blocks. Returns how long it will block."""
+
+    def settle(self) -> None:
+        """Run whatever is due now."""
+
+
+class Reply(Look):
+    """The answer to a command or a read."""
+
+    __slots__ = ("_time",)
+
+    def __init__(self, time: Time, words: Sequence[Any], offset: int = 0) -> None:
+        super().__init__("")
+        self.cmd, self.worker_offset, self._time = words, offset, time
+
+    @classmethod
+    def following(cls, time: Time, source: Future) -> Reply:
+        """A reply that gets the answer of another future."""
+        reply = cls(time, source.cmd)
+        reply.giver = source.giver
+        reply.follow(source, lambda value: value)
+        return reply
+
+    def blocked_until(self) -> float | None:
+        """When its wait for a change times out, by the timeline; None if it is not blocked."""
+        source: Future = self
+        while source._source is not None:
+            source = source._source
+        if not isinstance(source, Waiter) or source.wait is None or source.is_trying:
+            return None
+        return math.inf if source.wait.seconds is None else source.born + source.wait.seconds
+
+    def done(self) -> bool:
+        """See `Future`."""
+        if self.is_paused:
+            self._unpause()
+            self._time.settle()
+        return self._done
+
+    def get(self, timeout: float | None = None) -> Any:
+        """See `Future`."""
+        try:
+            if self.done() or self.giver or self._time.wait_for(self, timeout):
+                timeout = 0
+        except BaseException:
+            self._give_up()
+            raise
+        return super().get(timeout)
+
+    def __await__(self) -> Generator[Any, None, Any]:
+        """Other tasks may still write, so a blocked command times out only after real seconds."""
+        timer = None
+        if not self.done() and (seconds := self._time.run_until_blocked(self)) < math.inf:
+            timer = asyncio.get_running_loop().call_later(seconds, self._time.wait_for, self, None)
+        try:
+            return (yield from super().__await__())
+        finally:
+            if timer is not None:
+                timer.cancel()
+
+
+class NextChange(Reply):
+    """What a reader of the change feed waits for."""
+
+    __slots__ = ()
+
+    def blocked_until(self) -> float | None:
+        """See `Reply`."""
+        return math.inf
