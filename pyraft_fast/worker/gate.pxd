@@ -14,6 +14,7 @@ cdef class Signature:
     cdef public object refusal
     cdef public object grows
     cdef public object carried
+    cdef public object prepare
     cdef public Route route
 
 

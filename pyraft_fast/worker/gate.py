@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from pyraft_fast._routing import Route
-from pyraft_fast.errors import Loading, NoAuth, OutOfMemory, RaftException
+from pyraft_fast.errors import CommandError, Loading, NoAuth, OutOfMemory, RaftException
 from pyraft_fast.worker.table import unknown_command
 from pyraft_fast.worker.words import Words, arity_error
 
@@ -33,6 +33,8 @@ class Signature:
         self.grows: Callable[[Words], bool] | None = None  # whether it may take more memory
         # Finds the command that this one carries. It may raise RaftException.
         self.carried: Callable[[Words], tuple[Signature | None, Words]] | None = None
+        # Checks the arguments of a write before the log, and completes them in place. It may raise.
+        self.prepare: Callable[[list[Any]], None] | None = None
         self.route: Route | None = None  # with several groups, the quick test of its slot
 
 
@@ -116,10 +118,13 @@ class Gate:
             return command.refusal
         if command.carried is not None:
             try:
-                command, words = command.carried(words)
+                command, inner = command.carried(words)
             except RaftException as error:
                 return error
-            return self.admit(caller, command, words)
+            verdict = self.admit(caller, command, inner)
+            if command is not None and command.prepare is not None:
+                words[len(words) - len(inner) :] = inner
+            return verdict
         if caller.is_restricted:
             verdict = caller.denial(command, words)
             if verdict is not None:
@@ -150,6 +155,8 @@ class Gate:
                 return WAIT
         if self.is_full and not caller.is_resuming and _may_grow(command, words):
             return out_of_memory()
+        if command.prepare is not None and not (caller.is_queueing or caller.is_resuming):
+            return _prepare(command, words)
         return None
 
     @property
@@ -193,6 +200,16 @@ class Gate:
             return False
         is_unpause = command.name == "client" and words[1].lower() == "unpause"
         return command.write or (self.pauses_all and not (is_unpause or command.before_auth))
+
+
+def _prepare(command: Any, words: Any) -> RaftException | None:
+    try:
+        command.prepare(words)
+    except RaftException as error:
+        return error
+    except Exception as error:  # of the program's validator or default factory
+        return CommandError(f"{command.name} was not executed: {type(error).__name__}: {error}")
+    return None
 
 
 def _may_grow(command: Signature, words: Words) -> bool:

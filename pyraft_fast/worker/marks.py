@@ -39,6 +39,7 @@ class Marks(NamedTuple):
     level: int = 1  # the agreement level that it needs
     machine: str = ""  # the typed machine that it belongs to
     applied: Handler | None = None  # runs in its place in the log, and checks what it stores
+    prepare: Callable[[list[Any]], None] | None = None  # see `gate.Signature`
     grows: bool | Handler = True  # whether it may need more memory; see `growth`
 
 

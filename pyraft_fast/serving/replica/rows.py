@@ -266,6 +266,7 @@ class Rows:
             row.idle = None if idle is None else guard(self._reading(idle))
             row.idle_if, row.idle_least = marks_of(function).idle_if, marks_of(function).idle_least
             row.weigh, row.weigh_least = weigher_of(function)
+            row.prepare = marks_of(function).prepare
             if marks_of(function).grows is not False:
                 row.grows = partial(may_grow, function, self._host)
         row.read = not entry.logged and not entry.local
