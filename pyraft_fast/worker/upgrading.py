@@ -81,6 +81,10 @@ class MachineVersions:
         """Why machines cannot be used on this node, for its log."""
         return []
 
+    def warnings(self) -> list[str]:
+        """What else in the stored state differs from the program, for the node's log."""
+        return []
+
     def machine_of(self, command: str) -> str:
         """The machine that has a command in any of its versions, or ""."""
         return ""

@@ -44,6 +44,7 @@ from pyraft_fast.worker.acl.users import do_change as do_change_users
 from pyraft_fast.worker.admin.shared_settings import SHARE, do_share
 from pyraft_fast.worker.data.agreement import (
     AGREE,
+    COMPLETE_LEVEL,
     LEVEL,
     MACHINES,
     MACHINES_LEVEL,
@@ -244,6 +245,8 @@ class Versions:
             self.tell()
         for conflict in self.machines.conflicts():
             self._warn(f"{conflict}. Its commands are refused")
+        for warning in self.machines.warnings():
+            self._warn(warning)
         before = bool(self.foreign)
         self.foreign.clear()  # in place, because the applier holds a reference
         for key, said in self._in_force().items():
@@ -426,7 +429,7 @@ class Versions:
         commands = self._agree(agreement.level)
         wanted = LEVEL if self._is_young else self._asked_level
         if self.machines.is_due or self.host.store.databases.enter(MACHINES).data:
-            wanted = max(wanted, MACHINES_LEVEL)
+            wanted = max(wanted, COMPLETE_LEVEL if self.machines.is_due else MACHINES_LEVEL)
         apart = any(not isinstance(said, Meaning) for said in commands.values()) or any(
             not can(self.mine.offers.get(key, ())[:1], said) for key, said in self._before.items()
         )

@@ -32,6 +32,7 @@ SYSTEM_OFFSET: Final = 1
 AGREE: Final = "this needs a newer release: agree"
 MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine
 MACHINES_LEVEL: Final = 3  # the first level with that store, and with pinned names
+COMPLETE_LEVEL: Final = 4  # the first level at which a machine's values depend on no default
 _PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}")
 
 
