@@ -13,27 +13,31 @@ import copy
 import operator
 import types
 import typing
-from collections import abc
-from collections.abc import Iterator
+from collections import Counter, abc, defaultdict, deque
+from collections.abc import Callable, Iterator
 from datetime import datetime, timezone
 from decimal import Decimal
 from enum import Enum, auto
-from functools import reduce
-from typing import Annotated, Any, Final, get_args, get_origin, get_type_hints
+from functools import partial, reduce
+from typing import Annotated, Any, Final, get_args, get_origin
 from zoneinfo import ZoneInfo
 
 import msgspec
 from msgspec import ValidationError
 from msgspec import inspect as kinds
 
-from pyraft_fast.machines import records
+from pyraft_fast.machines import models, records
 
 TAG: Final = "@type"  # names the class of a value in a union of dataclasses
+GIVEN: Final = "@given"  # lists the fields that the caller has set in a pydantic model
+MAXLEN: Final = "@maxlen"  # in the first element of a deque that has one
 UNCHANGED: Final = frozenset({str, int, bool, bytes, type(None)})
 COLLECTIONS: Final = {
     list: list, set: set, frozenset: frozenset, tuple: tuple, abc.Collection: list,
     abc.Sequence: list, abc.MutableSequence: list, abc.Set: set, abc.MutableSet: set,
+    deque: deque,
 }  # fmt: skip
+MAPPINGS: Final = (dict, abc.Mapping, abc.MutableMapping, defaultdict, Counter)
 SEQUENCES: Final = (list, tuple, set, frozenset)
 
 
@@ -46,12 +50,20 @@ class Use(Enum):
     ARGUMENT = auto()  # of a Python caller, whose `__post_init__` has run already
     TEXT = auto()  # an argument of a Redis client
     KEY = auto()  # equal values get the same spelling
+    # TEXT and ARGUMENT before the log, where the validators of pydantic's dataclasses run as well.
+    NEW_TEXT = auto()
+    NEW_ARGUMENT = auto()
+
+
+TEXTS: Final = (Use.TEXT, Use.NEW_TEXT)
+ARGUMENTS: Final = (*TEXTS, Use.ARGUMENT, Use.NEW_ARGUMENT)
 
 
 class Codec:
     """One type. Values that do not fit pass through `lower`, and `lift` refuses them."""
 
     is_mutable = False
+    is_foreign = False  # msgspec does not know the type
 
     def children(self) -> abc.Iterable[Codec]:
         """The types directly inside."""
@@ -89,7 +101,8 @@ class Scalar(Codec):
             if isinstance(one, kinds.CustomType | kinds.ExtType | kinds.RawType):
                 raise TypeError(
                     f"a {getattr(one, 'cls', type(one)).__name__} cannot be stored or sent: use "
-                    "numbers, strings, dates, enums, dataclasses, and lists and dicts of these"
+                    "numbers, strings, dates, enums, dataclasses or pydantic models, and lists and "
+                    "dicts of these"
                 )
         self.is_mutable = self.allows(kinds.AnyType, kinds.ByteArrayType)
         self._has_zones = self.allows(kinds.DateTimeType)
@@ -127,6 +140,28 @@ class Scalar(Codec):
     def received(self, data: Any) -> Any:
         is_bytes = self._has_bytes and isinstance(data, str)
         return data.encode("utf-8", "surrogateescape") if is_bytes else data
+
+
+class Text(Scalar):
+    """A type of pydantic's that is written as a string, such as `HttpUrl` or `SecretStr`."""
+
+    is_foreign = True
+
+    def __init__(self, cls: Any, is_optional: bool = False) -> None:
+        super().__init__(str | None if is_optional else str)
+        self.cls = cls
+        self._adapter = models.adapter(cls)
+
+    def lower(self, value: Any, use: Use) -> Any:
+        if value is None or type(value) is str:
+            return value
+        if hasattr(value, "get_secret_value"):  # pydantic would write asterisks
+            return value.get_secret_value()
+        return self._adapter.dump_python(value, mode="json")
+
+    def lift(self, data: Any, use: Use) -> Any:
+        text = super().lift(data, use)
+        return None if text is None else models.called(self._adapter.validate_python, text)
 
 
 def _lower_datetime(value: datetime, use: Use) -> Any:
@@ -180,10 +215,14 @@ class Items(Codec):
     def __init__(self, cls: type, item: Codec) -> None:
         self.cls = cls
         self.item = item
-        self.is_mutable = cls in (list, set)
+        self.is_mutable = cls in (list, set, deque)
 
     def children(self) -> abc.Iterable[Codec]:
         return (self.item,)
+
+    def elements(self, data: Any) -> Any:
+        """The part of decoded data that stands for the items."""
+        return data
 
     def lower(self, value: Any, use: Use) -> Any:
         return _lower_items(self.item, value, use) if isinstance(value, SEQUENCES) else value
@@ -194,6 +233,27 @@ class Items(Codec):
 
     def received(self, data: Any) -> Any:
         return tuple(map(self.item.received, data))
+
+
+class Deque(Items):
+    """A deque. Answers leave out its `maxlen`."""
+
+    is_foreign = True
+
+    def elements(self, data: Any) -> Any:
+        return data[1:] if data and type(data[0]) is dict and MAXLEN in data[0] else data
+
+    def lower(self, value: Any, use: Use) -> Any:
+        if not isinstance(value, deque):
+            return super().lower(value, use)
+        is_bounded = value.maxlen is not None and use is not Use.ANSWER
+        return [{MAXLEN: value.maxlen}] * is_bounded + _lower_items(self.item, value, use)
+
+    def lift(self, data: Any, use: Use) -> Any:
+        _expect(data, SEQUENCES, "array")
+        items = self.elements(data)
+        maxlen = None if items is data else msgspec.convert(data[0][MAXLEN], int)
+        return deque([self.item.lift(one, use) for one in items], maxlen)
 
 
 class Row(Codec):
@@ -269,6 +329,55 @@ class Map(Codec):
         return dict(zip(keys, map(self.item.received, data.values()), strict=True))
 
 
+class Counts(Map):
+    """A Counter."""
+
+    is_foreign = True
+
+    def lift(self, data: Any, use: Use) -> Any:
+        return Counter(super().lift(data, use))
+
+
+class DefaultMap(Map):
+    """A defaultdict. Its factory is not stored, so it must be the one that its type implies."""
+
+    is_foreign = True
+
+    def __init__(self, key: Codec, item: Codec) -> None:
+        super().__init__(key, item)
+        self.factory = factory_of(item)
+
+    def lower(self, value: Any, use: Use) -> Any:
+        factory = getattr(value, "default_factory", None) or self.factory
+        if use is Use.STORE and factory is not self.factory and factory() != self.factory():
+            raise TypeError(
+                f"this defaultdict would come back with {self.factory()!r} for missing keys: use "
+                "a dict and `setdefault`"
+            )
+        return super().lower(value, use)
+
+    def lift(self, data: Any, use: Use) -> Any:
+        return defaultdict(self.factory, super().lift(data, use))
+
+
+def factory_of(codec: Codec) -> Callable[[], Any]:
+    """What makes the empty value of a type, such as 0 or []. Raises TypeError if there is none."""
+    if isinstance(codec, Items):
+        return codec.cls
+    if isinstance(codec, DefaultMap):
+        return partial(defaultdict, codec.factory)
+    if isinstance(codec, Map):
+        return Counter if isinstance(codec, Counts) else dict
+    cls: Any = getattr(codec, "cls", None) or getattr(codec, "hint", None)
+    cls = get_args(cls)[0] if get_origin(cls) is Annotated else cls
+    if cls in records.CONSTANT_FACTORIES or (
+        records.is_record(cls)
+        and not any(one.is_required or one.is_generated for one in records.slots_of(cls))
+    ):
+        return cls  # type: ignore[no-any-return]
+    raise TypeError("the values of this defaultdict have no empty value: use a dict")
+
+
 class Record(Codec):
     """A class with named fields; see `records`."""
 
@@ -282,11 +391,8 @@ class Record(Codec):
         self.post_init = records.post_init_of(cls)
         self._is_dict = issubclass(cls, dict)
         self._rebuild = records.rebuilder(cls)
-        hints = get_type_hints(cls, include_extras=True)
-        self.fields = [
-            (slot, codec_of(records.bind(hints.get(slot.name, Any), hint, slot.name), known))
-            for slot in records.slots_of(cls)
-        ]
+        hints = records.hints_of(hint)
+        self.fields = [(slot, codec_of(hints[slot.name], known)) for slot in records.slots_of(cls)]
 
     def children(self) -> abc.Iterable[Codec]:
         return [codec for _, codec in self.fields]
@@ -315,6 +421,12 @@ class Record(Codec):
         return dict(zip(names, data, strict=False))
 
     def lift(self, data: Any, use: Use) -> Any:
+        made = self._rebuild(self._lift_fields(data, use))
+        if self.post_init and use in ARGUMENTS:  # it may refuse the argument
+            self.post_init(made if use in TEXTS else copy.deepcopy(made))
+        return made
+
+    def _lift_fields(self, data: Any, use: Use) -> dict[str, Any]:
         data, fields = self.by_name(data), {}
         for slot, codec in self.fields:
             if slot.stored_name in data:
@@ -326,10 +438,7 @@ class Record(Codec):
                 raise ValidationError(f"Object missing required field `{slot.stored_name}`")
             elif slot.default is not None:
                 fields[slot.name] = slot.default()
-        made = self._rebuild(fields)
-        if self.post_init and use in (Use.TEXT, Use.ARGUMENT):  # it may refuse the argument
-            self.post_init(made if use is Use.TEXT else copy.deepcopy(made))
-        return made
+        return fields
 
     def received(self, data: Any) -> Any:
         data = dict(self.by_name(data))
@@ -337,6 +446,75 @@ class Record(Codec):
             if slot.stored_name in data:
                 data[slot.stored_name] = codec.received(data[slot.stored_name])
         return tuple(data.values()) if self.is_array else data
+
+
+class Validated(Record):
+    """A pydantic dataclass.
+
+    pydantic reads what a Redis client has written. A Python caller's value has been through the
+    validators, so they run on a copy: they may refuse it, but do not double a price twice.
+    """
+
+    def lift(self, data: Any, use: Use) -> Any:
+        if use not in (Use.NEW_TEXT, Use.NEW_ARGUMENT):
+            return super().lift(data, use)
+        names = {slot.name for slot, _ in self.fields}
+        if use is Use.NEW_TEXT or not names <= self.by_name(data).keys():
+            return self._validated(data)
+        fields = self._lift_fields(data, use)
+        models.check(self.cls, copy.deepcopy(fields))
+        return self._rebuild(fields)
+
+    def _validated(self, data: Any) -> Any:
+        if isinstance(data, dict):
+            data = {name: one for name, one in data.items() if name != TAG}
+        return models.validated(self.cls.__pydantic_validator__, data)
+
+
+class Model(Validated):
+    """A pydantic model. It is stored and answered by the names of its fields, not their aliases."""
+
+    is_foreign = True
+
+    def __init__(self, hint: Any, known: dict[Any, Codec]) -> None:
+        super().__init__(hint, known)
+        self._generic = self.cls.__pydantic_generic_metadata__["origin"]
+        self._extras = Scalar(Any)
+
+    def lower(self, value: Any, use: Use) -> Any:
+        if type(value) is not self.cls and type(value) is not self._generic:
+            return super().lower(value, use)
+        given = vars(value)
+        data = {
+            slot.name: codec.lower(given[slot.name], use)
+            for slot, codec in self.fields
+            if slot.name in given
+        }
+        if value.model_extra:
+            data.update(self._extras.lower(value.model_extra, use))
+        if use is Use.ARGUMENT:
+            data[GIVEN] = sorted(value.model_fields_set)
+        return data
+
+    def lift(self, data: Any, use: Use) -> Any:
+        if use in ARGUMENTS and not (isinstance(data, dict) and GIVEN in data):
+            return self._validated(data)
+        fields = self._lift_fields(data, Use.NEW_ARGUMENT if use in ARGUMENTS else use)
+        made = self._rebuild(fields)
+        if made.model_extra is not None:
+            names = {*fields, TAG, GIVEN}
+            made.model_extra.update({key: one for key, one in data.items() if key not in names})
+        if GIVEN in data:
+            made.model_fields_set.clear()
+            made.model_fields_set.update(msgspec.convert(data[GIVEN], list[str]))
+        if use in ARGUMENTS:
+            models.check(self.cls, copy.deepcopy({**fields, **(made.model_extra or {})}))
+        if self.cls.__pydantic_post_init__:  # it sets private attributes, which are not stored
+            derived = made.model_copy(deep=True)
+            with contextlib.suppress(Exception):  # it checks new values, not stored ones
+                derived.model_post_init(None)
+            object.__setattr__(made, "__pydantic_private__", derived.__pydantic_private__)
+        return made
 
 
 class Choice(Codec):
@@ -366,6 +544,7 @@ class Choice(Codec):
                 if tag in self.tags.values():
                     raise TypeError(f"two classes of this union are called {one.cls.__name__}")
                 self.tags[one] = tag
+        self._validator: Any = None  # picks one of several models for JSON without a tag
 
     def children(self) -> abc.Iterable[Codec]:
         return self.members
@@ -380,12 +559,19 @@ class Choice(Codec):
                 return {**tag, **(msgspec.to_builtins(data) if data is value else data)}
         if self.tags and records.is_record(type(value)):
             raise TypeError(f"{type(value).__name__} is not a member of the declared union")
-        return self._member(value).lower(value, use)
+        is_untagged = use is Use.ARGUMENT and self._needs_validator(value)
+        return value if is_untagged else self.member(value).lower(value, use)
 
-    def _member(self, data: Any) -> Codec:
+    def _needs_validator(self, data: Any) -> bool:
+        if len(self._maps) < 2 or type(data) is not dict or TAG in data:
+            return False
+        return all(isinstance(one, Model) for one in self._maps)
+
+    def member(self, data: Any) -> Codec:
+        """The alternative that a value or its data belong to. Raises ValidationError."""
         alike: list[Any] = self._scalars
-        if isinstance(data, (*SEQUENCES, abc.Mapping)):
-            alike = self._arrays if isinstance(data, SEQUENCES) else self._maps
+        if isinstance(data, (*SEQUENCES, abc.Mapping, deque)):
+            alike = self._maps if isinstance(data, abc.Mapping) else self._arrays
         if len(alike) < 2:
             return (alike or self.members)[0]
         for one in alike:
@@ -395,36 +581,61 @@ class Choice(Codec):
         raise ValidationError(f"the object must name its class with {tags}")
 
     def lift(self, data: Any, use: Use) -> Any:
-        return self._member(data).lift(data, use)
+        if use in ARGUMENTS and self._needs_validator(data):
+            if self._validator is None:
+                classes = [one.cls for one in self._maps if isinstance(one, Model)]
+                self._validator = models.adapter(reduce(operator.or_, classes))
+            return models.validated(self._validator, data)
+        return self.member(data).lift(data, use)
 
     def received(self, data: Any) -> Any:
-        return self._member(data).received(data)
+        return self.member(data).received(data)
+
+
+def underlying(hint: Any) -> Any:
+    """The type that a type variable, a NewType, an alias or a qualifier stands for."""
+    origin, args = get_origin(hint) or hint, get_args(hint)
+    if isinstance(hint, typing.TypeVar):
+        return underlying(hint.__bound__ or Any)
+    if hasattr(hint, "__supertype__"):  # a NewType
+        return underlying(hint.__supertype__)
+    if type(origin).__name__ == "TypeAliasType":
+        if origin.__name__ == "JsonValue":  # pydantic's, which contains itself
+            return Any
+        return underlying(origin.__value__[args] if args else origin.__value__)
+    if args and getattr(origin, "_name", "") in ("Final", "Required", "NotRequired", "ReadOnly"):
+        return underlying(args[0])
+    return hint
 
 
 def codec_of(hint: Any, known: dict[Any, Codec]) -> Codec:
     """The codec of an annotation; `known` collects those of classes. Raises TypeError."""
+    hint = underlying(hint)
     origin, args = get_origin(hint) or hint, get_args(hint)
-    if isinstance(hint, typing.TypeVar):
-        return codec_of(hint.__bound__ or Any, known)
-    if hasattr(hint, "__supertype__"):  # a NewType
-        return codec_of(hint.__supertype__, known)
-    if type(origin).__name__ == "TypeAliasType":
-        return codec_of(origin.__value__[args] if args else origin.__value__, known)
     if origin is Annotated:
         inner = codec_of(args[0], known)
-        return Scalar(hint) if isinstance(inner, Scalar) else inner
-    if args and getattr(origin, "_name", "") in ("Final", "Required", "NotRequired", "ReadOnly"):
-        return codec_of(args[0], known)
+        return Scalar(hint) if isinstance(inner, Scalar) and not inner.is_foreign else inner
     if origin in (typing.Union, types.UnionType):
         return _union([codec_of(one, known) for one in args if one is not msgspec.UnsetType])
     if origin is tuple and args and args[-1] is not Ellipsis:
         return Row([codec_of(one, known) for one in args])
     if origin in COLLECTIONS:
-        return Items(COLLECTIONS[origin], codec_of(args[0] if args else Any, known))
-    if origin in (dict, abc.Mapping, abc.MutableMapping):
-        return Map(*(codec_of(one, known) for one in args or (Any, Any)))
+        items = Deque if origin is deque else Items
+        return items(COLLECTIONS[origin], codec_of(args[0] if args else Any, known))
+    if origin is Counter:
+        return Counts(codec_of(args[0] if args else Any, known), Scalar(int))
+    if origin in MAPPINGS:
+        mapping = DefaultMap if origin is defaultdict else Map
+        return mapping(*(codec_of(one, known) for one in args or (Any, Any)))
+    if models.is_validated(origin):
+        return known.get(hint) or (Model if models.is_model(origin) else Validated)(hint, known)
     if records.is_record(origin):
         return known.get(hint) or Record(hint, known)
+    if models.is_custom(origin):
+        standard = models.standard_type(origin)
+        codec = Scalar(standard) if standard else Text(hint)
+        codec.is_foreign = True
+        return codec
     return Scalar(hint)
 
 
@@ -434,6 +645,13 @@ def _union(given: list[Codec]) -> Codec:
     members: list[Codec] = [one for one in flat if not isinstance(one, Scalar)]
     if Any in hints:
         return Scalar(Any)
-    if hints:
+    texts = [one for one in flat if isinstance(one, Text)]
+    if texts and len([one for one in hints if one is not type(None)]) > 1:
+        raise TypeError(f"{texts[0].cls.__name__} is stored as a string, so it cannot be told from "
+                        "the other alternatives of this union")  # fmt: skip
+    if texts:
+        members.append(Text(texts[0].cls, len(hints) > 1 or texts[0].hint is not str))
+    elif hints:
         members.append(Scalar(reduce(operator.or_, hints)))
+        members[-1].is_foreign = any(one.is_foreign for one in flat if isinstance(one, Scalar))
     return Choice(members) if len(members) > 1 else members[0]

@@ -9,17 +9,19 @@ from typing import Any, Final, Protocol, TypeVar
 
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.future import Future
+from pyraft_fast.machines.arguments import Preparation
+from pyraft_fast.machines.attributes import reset_caches
 from pyraft_fast.machines.calls import Ask
 from pyraft_fast.machines.feed import Feed
 from pyraft_fast.machines.guard import guarding
 from pyraft_fast.machines.machine import Machine, NothingYet
 from pyraft_fast.machines.purity import check_pure
 from pyraft_fast.machines.running import Run
-from pyraft_fast.machines.shape import Method, Shape, shape_of
-from pyraft_fast.machines.state import StoredDict, StoredFields, Work
+from pyraft_fast.machines.shape import Method, Parameter, Shape, shape_of
+from pyraft_fast.machines.state import StoredFields, Work
 from pyraft_fast.machines.versions.lineage import Lineage, Release, classes_of
 from pyraft_fast.machines.versions.registry import Registry
-from pyraft_fast.worker.data.agreement import MACHINES_LEVEL
+from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
 from pyraft_fast.worker.data.databases import LEVEL
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.marks import Stated, mark
@@ -107,9 +109,12 @@ class Machines:
         kind, work = shape.kind, self._work
         machine = kind()
         title, key = kind.machine_name, changed_key(kind)
-        fields = StoredFields(title, work, shape.fields, shape.defaults, shape.inexact_defaults)
+        fields = StoredFields(
+            title, work, {**shape.fields, **shape.implicit}, shape.defaults, shape.inexact_defaults,
+            shape.empties,
+        )  # fmt: skip
         tables = {
-            name: StoredDict(f"{title}.{name}", work, *forms)
+            name: shape.table_classes[name](f"{title}.{name}", work, *forms)
             for name, forms in shape.tables.items()
         }
         for part in (fields, *tables.values()):
@@ -121,6 +126,7 @@ class Machines:
             tables, _work=work, _fields=fields, _others=partial(self._other, title),
             _random=lambda: self._node.random,
         )  # fmt: skip
+        reset_caches(machine)
         return machine
 
     def find(self, kind: type[M]) -> M:
@@ -199,18 +205,41 @@ class Machines:
         return lambda: run.read([look.__name__], False)
 
     def _run(self, lineage: Lineage, release: Release, method: Method) -> Run:
-        function = method.function
+        def is_plain(one: Parameter) -> bool:
+            return one.form.is_simple and (method.is_write or one.intake is None)
+
+        function = method.positional
         if self._is_guarded and method.is_write:
             function = _guarded(function, method.name)
         run = Run(
             self._work, release.machine, method.name, function,
-            [one.form.kind if one.form.is_simple else None for one in method.parameters],
-            [one.read for one in method.parameters],
-            None if method.more is None else method.more.read, method.answer.answer,
+            [one.form.kind if is_plain(one) else None for one in method.parameters],
+            [self._reader(method, one) for one in method.parameters],
+            None if method.more is None else self._reader(method, method.more),
+            method.answer.answer,
             lambda words, nothing: _waiting(lineage, run, method.is_write, words, nothing),
             method.waits, partial(lineage.admit, release, method),
         )  # fmt: skip
         return run
+
+    def _reader(self, method: Method, parameter: Parameter) -> Callable[..., Any]:
+        """What parses an argument while its command runs."""
+        intake = parameter.intake
+        if intake is None:
+            return parameter.read
+        return intake.logged(self._work) if method.is_write else intake.accept
+
+    def _prepare(
+        self, lineage: Lineage, release: Release, method: Method, preparation: Preparation,
+        words: list[Any],
+    ) -> None:  # fmt: skip
+        """Check the arguments of a new write, and complete them in `words`."""
+        level, wanted = self._node.store.level, words[0].partition("@")[2]
+        if wanted and not method.since <= int(wanted) <= release.version:
+            if level < MACHINES_LEVEL:
+                return  # the log refuses pinned names
+            raise lineage.mismatch(method.name, int(wanted), release.version)
+        preparation.run(words, bool(wanted), level, max(level, release.level) >= COMPLETE_LEVEL)
 
     def _entry(self, lineage: Lineage, name: str, methods: dict[int, Method]) -> list[Any]:
         """The handler table's entry for a command, which `methods` has by version.
@@ -253,6 +282,11 @@ class Machines:
             )  # fmt: skip
             if method.is_write:
                 mark(handler, idle=look, grows=method.grows, applied=run.write)
+                intakes = [one.intake for one in method.parameters]
+                preparation = Preparation(intakes, method.more and method.more.intake)
+                if preparation.is_needed:
+                    prepare = partial(self._prepare, lineage, release, method, preparation)
+                    mark(handler, prepare=prepare)
             return handler
 
         earlier = {version: handler_of(version) for version in methods}

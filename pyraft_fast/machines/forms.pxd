@@ -14,6 +14,13 @@ cdef class Form:
     cdef public bint is_parted
     cdef public bint has_spellings
     cdef public bint needs_codec
+    cdef public bint grows_when_read
+    cdef public bint has_rules
+    cdef public bint takes_bytes
+    cdef public object check
+    cdef public object gaps
+    cdef public object generated_gaps
+    cdef int _complete_byte
     cdef bint _lifts
     cdef bint _lowers
     cdef bint _lowers_answers
@@ -31,6 +38,8 @@ cdef class Form:
     cpdef answer(self, value, bint is_exact=*)
     cpdef take(self, answer)
     cpdef keep(self, value, before=*, bint is_exact=*)
+    @cython.locals(data=bytes)
+    cpdef completed(self, stored)
     cdef _check(self, stored)
     cpdef str name(self, key, bint is_exact=*)
     cpdef fetch(self, stored, bint is_exact=*)

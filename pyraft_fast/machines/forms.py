@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from itertools import compress
 from operator import ne
@@ -25,13 +26,20 @@ from msgspec import inspect as kinds
 from pyraft_fast._digest import storable
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.limits import MIB
-from pyraft_fast.machines.codecs import Items, Map, Record, Scalar, Use, codec_of
+from pyraft_fast.machines.codecs import DefaultMap, Items, Map, Record, Scalar, Use, codec_of
+from pyraft_fast.machines.constraints import check_of
+from pyraft_fast.machines.gaps import gaps_of
+from pyraft_fast.machines.models import is_model
 from pyraft_fast.machines.table import Table
 
 ITEM_BYTES_MAX: Final = 1 * MIB  # per msgpack value, since each change rewrites all of it
 INT_DIGITS: Final = 19  # any integer with fewer digits fits into 64 bits
 PLAIN: Final = (bytes,)  # besides None, numbers and texts, which are plain anyway
+# Begins a word of type bytes that holds an argument as msgpack, checked and complete; see
+# `arguments`. Words from a connection are strings, so no client can send one.
+PREPARED: Final = b"\xc1prepared\xc1"
 _SIMPLE: Final = frozenset({str, int, float, bool, bytes})
+_BYTES: Final = (kinds.BytesType, kinds.ByteArrayType, kinds.MemoryViewType, kinds.AnyType)
 _PYTHON_NAMES: Final = {"null": "None", "NoneType": "None", "array": "list", "object": "dict"}
 
 
@@ -54,9 +62,13 @@ def _parts(kind: kinds.Type, seen: set[Any]) -> Iterator[kinds.Type]:
 
 
 def _as_dict(value: Any) -> Any:
-    """Encode a table that a command stores or returns as a whole."""
+    """Encode a table that a command stores or returns as a whole, or a value of type Any."""
     if isinstance(value, Table):
         return value.copy()
+    if is_model(type(value)):
+        return dict(value)
+    if isinstance(value, deque):
+        return list(value)
     raise TypeError(f"a {type(value).__name__} cannot be stored or sent")
 
 
@@ -69,11 +81,13 @@ class Form:
     """One type. `where` names the place in the program that uses it, for errors.
 
     `declared` is the annotation in a generic base class, if `kind` fills in its type variables.
+    `annotated` is `kind` with its constraints, for a type of the state.
     """
 
-    def __init__(self, kind: Any, where: str, declared: Any = None) -> None:
+    def __init__(self, kind: Any, where: str, declared: Any = None, annotated: Any = None) -> None:
         try:
             self.codec = codec_of(kind, {})
+            self.check = None if annotated is None else check_of(annotated, is_argument=False)
         except (TypeError, NameError) as error:
             raise ConfigError(f"{where}: {error}") from None
         self.kind = kind
@@ -93,13 +107,22 @@ class Form:
         )
         self._encode = msgspec.msgpack.Encoder(enc_hook=_as_dict).encode
         self._decode: Any = None
-        try:
-            self._decode = msgspec.msgpack.Decoder(kind, strict=not self._has_sets).decode
-            known = _parts(kinds.type_info(kind), set())
-            self.classes = [part.cls for part in known if hasattr(part, "cls")]
-        except TypeError:  # a union of dataclasses
-            self.classes = [part.cls for part in records]
+        self.classes = [part.cls for part in records]
+        if not any(part.is_foreign for part in parts):
+            with contextlib.suppress(TypeError):  # a union of dataclasses
+                self._decode = msgspec.msgpack.Decoder(kind, strict=not self._has_sets).decode
+                known = _parts(kinds.type_info(kind), set())
+                self.classes = [part.cls for part in known if hasattr(part, "cls")]
         self.needs_codec = self._decode is None
+        self.grows_when_read = any(isinstance(part, DefaultMap) for part in parts)
+        self.gaps = gaps_of(self.codec, is_generated=False)
+        self.generated_gaps = gaps_of(self.codec, is_generated=True)
+        self.has_rules = self.gaps is not None or self.check is not None
+        self._complete_byte = -1 if self.gaps is None else self.gaps.first_byte
+        self.takes_bytes = any(
+            isinstance(part, Scalar) and part.allows(*_BYTES)
+            for part in getattr(self.codec, "members", [self.codec])
+        )
         self._has_json_keys = any(isinstance(part, Map) and part.has_json_keys for part in parts)
         is_unusual = self.needs_codec or self._has_json_keys
         self._lifts = is_unusual or any(part.post_init for part in records)
@@ -121,6 +144,8 @@ class Form:
                 return int(text)  # as msgspec does, in a third of the time
             if self.kind is bytes:
                 return word.encode("utf-8", "surrogateescape")
+        elif type(word) is bytes and self.is_prepared(word):
+            return self.take(self.data(word))
         is_json = self.is_parted and type(word) is str and word[:1] in ("{", "[")
         lifts = self._lifts and is_exact and (is_typed or self._has_json_keys)
         if lifts or self.needs_codec:
@@ -129,6 +154,21 @@ class Form:
         if is_json:
             return msgspec.json.decode(word, type=self.kind, strict=False)
         return msgspec.convert(word, self.kind, strict=False)
+
+    def is_prepared(self, word: Any) -> bool:
+        """Whether a word is the result of `prepared`."""
+        return type(word) is bytes and not self.takes_bytes and word.startswith(PREPARED)
+
+    def prepared(self, value: Any) -> bytes:
+        """A word that gives exactly this value, without validators or defaults."""
+        return PREPARED + msgspec.msgpack.encode(self.plain(value))
+
+    def data(self, word: Any) -> Any:
+        """The plain data in a word. Raises DecodeError."""
+        if self.is_prepared(word):
+            return msgspec.msgpack.decode(word[len(PREPARED) :])
+        is_json = self.is_parted and type(word) is str and word[:1] in ("{", "[")
+        return msgspec.json.decode(word) if is_json else word
 
     def plain(self, value: Any) -> Any:
         """An argument as a word: None, a number, string or bytes, or lists and dicts of these.
@@ -231,6 +271,19 @@ class Form:
             stored = self._encode(self.codec.lower(value, Use.STORE))
         return stored
 
+    def completed(self, stored: Any) -> Any:
+        """A stored value with every field in it, so that it depends on no default.
+
+        msgspec leaves out a field that an object takes from its class, or with `omit_defaults`.
+        """
+        if self.gaps is None:
+            return stored
+        data = stored  # typed as bytes in the .pxd, for speed
+        if data[0] == self._complete_byte or not self.gaps.in_stored(stored):
+            return stored
+        value = self.codec.lift(msgspec.msgpack.decode(stored), Use.FETCH)
+        return self._encode(self.codec.lower(value, Use.STORE))
+
     def _check(self, stored: bytes) -> None:
         """Raise ValidationError unless the bytes can be fetched."""
         if not self._lifts:
@@ -320,7 +373,12 @@ def reading(form: Form, what: str) -> Callable[..., Any]:
         try:
             return form.read(word, is_exact, is_typed)
         except (msgspec.DecodeError, ValueError) as error:
-            detail = "" if form.is_simple else f": {explained(error)}"
-            raise CommandError(f"{what} must be {form.title}, not {word!r:.100}{detail}") from None
+            raise misfit(form, what, word, None if form.is_simple else error) from None
 
     return read
+
+
+def misfit(form: Form, what: str, word: Any, error: Exception | None) -> CommandError:
+    """The error for an argument that parameter `what` does not take."""
+    detail = "" if error is None else f": {explained(error)}"
+    return CommandError(f"{what} must be {form.title}, not {word!r:.100}{detail}")

@@ -179,6 +179,8 @@ def _is_free(frame: FrameType) -> bool:
     code = frame.f_code
     if package(_module(frame)) in _FREE or code.co_name == "__del__" or is_excused(code):
         return True
+    if _module(frame).startswith("pydantic.plugin"):  # looks for plugins when a type is first used
+        return True
     return any(getattr(one, "__code__", None) is code for one in gc.callbacks)
 
 

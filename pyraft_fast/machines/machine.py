@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import random
 import re
-from collections.abc import Callable, Iterable, MutableMapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from typing import (
@@ -37,7 +37,9 @@ from typing import (
 
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.limits import NAME_LENGTH_MAX
-from pyraft_fast.machines.state import StoredFields, Work
+from pyraft_fast.machines.attributes import assign_attribute
+from pyraft_fast.machines.state import Field, StoredFields, Work
+from pyraft_fast.machines.table import Table
 
 if TYPE_CHECKING:
     from pyraft_fast.machines.answer import Answer
@@ -50,14 +52,21 @@ EPOCH: Final = datetime(1970, 1, 1, tzinfo=timezone.utc)
 _NAME: Final = re.compile(r"[a-z][a-z0-9_-]*")
 
 
-class NothingYet(Exception):
-    """A command has nothing for its caller yet; see `Machine.wait`."""
+class NothingYet(BaseException):
+    """A command has nothing for its caller yet; see `Machine.wait`.
+
+    Like `CancelledError`, it passes through the command's own `except Exception`.
+    """
 
     def __init__(self, seconds: float | None, otherwise: Any, line: str | None) -> None:
         super().__init__()
         self.seconds = seconds
         self.otherwise = otherwise
         self.line = line
+
+
+class _EarlyNothingYet(NothingYet, Exception):
+    """Below agreement level 4 a write can catch it, and all nodes must act alike."""
 
 
 class Command(Generic[M, P, R]):
@@ -194,13 +203,16 @@ class Machine:
             )
 
     def __setattr__(self, name: str, value: Any) -> None:
+        if type(getattr(type(self), name, None)) is Field:
+            self._fields.assign(name, value)
+            return
         known = self.__dict__.get(name)
-        if known is not None and isinstance(known, MutableMapping):  # replace its items
+        if isinstance(known, Table):  # replace its items
             items = dict(value)
             known.clear()
             known.update(items)
         elif hasattr(type(self), name):
-            object.__setattr__(self, name, value)
+            assign_attribute(self, name, value)
         else:
             raise AttributeError(
                 f"{type(self).__name__} has no field {name!r}, and a variable of one process would "
@@ -232,7 +244,8 @@ class Machine:
         Writes that name the same `line` take turns. The oldest on each node runs again first, and
         the next one only if that succeeded.
         """
-        raise NothingYet(seconds, otherwise, line)
+        is_early = self._work.is_write and not self._work.is_complete
+        raise (_EarlyNothingYet if is_early else NothingYet)(seconds, otherwise, line)
 
     def migrate(self, version: int) -> None:
         """Carry over the state of `version`. Runs once, and sees the results of `converts`."""

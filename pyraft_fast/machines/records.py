@@ -1,16 +1,36 @@
-"""Classes with named fields: dataclasses, attrs classes, structs, named tuples and typed dicts."""
+"""Classes with named fields: dataclasses, attrs, pydantic, structs, named tuples, typed dicts."""
 
 from __future__ import annotations
 
+import builtins
 import contextlib
 import copy
 import dataclasses
 import dis
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterator
+from decimal import Decimal
 from functools import partial
-from typing import Any, NamedTuple, TypeVar, get_args, get_origin, is_typeddict
+from typing import (
+    Any,
+    Final,
+    NamedTuple,
+    TypeVar,
+    get_args,
+    get_origin,
+    get_type_hints,
+    is_typeddict,
+)
 
 import msgspec
+
+from pyraft_fast.machines import models
+
+# Factories that give the same value each time.
+CONSTANT_FACTORIES: Final = (
+    list, dict, set, frozenset, tuple, str, bytes, bytearray, int, float, bool, Decimal, deque,
+    Counter, defaultdict,
+)  # fmt: skip
 
 
 class Slot(NamedTuple):
@@ -19,7 +39,9 @@ class Slot(NamedTuple):
     name: str
     stored_name: str
     is_required: bool
-    default: Callable[[], Any] | None = None
+    default: Callable[[], Any] | None = None  # None if the class fills it in by itself
+    has_default: bool = False  # a value stands in for the field if the data lack it
+    is_generated: bool = False  # that value may differ each time, as with `uuid4`
 
 
 def is_record(cls: Any) -> bool:
@@ -30,6 +52,7 @@ def is_record(cls: Any) -> bool:
         or hasattr(cls, "__attrs_attrs__")
         or (issubclass(cls, tuple) and hasattr(cls, "_fields"))
         or is_typeddict(cls)
+        or models.is_model(cls)
     )
 
 
@@ -37,6 +60,8 @@ def is_frozen(cls: Any) -> bool:
     """Whether fields cannot be assigned."""
     if issubclass(cls, msgspec.Struct):
         return bool(cls.__struct_config__.frozen)
+    if models.is_model(cls):
+        return bool(cls.model_config.get("frozen"))
     params = getattr(cls, "__dataclass_params__", None)
     return issubclass(cls, tuple) or bool(params and params.frozen)
 
@@ -46,24 +71,79 @@ def slots_of(cls: Any) -> Iterator[Slot]:
     one: Any
     if issubclass(cls, msgspec.Struct):
         for one in msgspec.structs.fields(cls):
-            yield Slot(one.name, one.encode_name, one.required)
+            factory = None if one.default_factory is msgspec.NODEFAULT else one.default_factory
+            has_default = not one.required and one.default is not msgspec.UNSET
+            yield Slot(one.name, one.encode_name, one.required, None, has_default, varies(factory))
     elif issubclass(cls, tuple):
         defaults = getattr(cls, "_field_defaults", ())
         for name in getattr(cls, "_fields", ()):
-            yield Slot(name, name, name not in defaults)
+            yield Slot(name, name, name not in defaults, None, name in defaults)
     elif is_typeddict(cls):
         for name in cls.__annotations__:
             yield Slot(name, name, name in cls.__required_keys__)
     elif hasattr(cls, "__attrs_attrs__"):
         for one in cls.__attrs_attrs__:
-            default = getattr(one.default, "factory", partial(copy.copy, one.default))
-            yield Slot(one.name, one.name, repr(one.default) == "NOTHING", default)
+            is_required = repr(one.default) == "NOTHING"
+            yield _slot(one.name, is_required, one.default, getattr(one.default, "factory", None))
+    elif models.is_model(cls):
+        for name, one in models.fields_of(cls).items():
+            is_required = one.is_required()
+            yield Slot(name, name, is_required, None, not is_required, varies(one.default_factory))
     else:
-        for one in dataclasses.fields(cls):
-            has_factory = one.default_factory is not dataclasses.MISSING
-            default = one.default_factory if has_factory else partial(copy.copy, one.default)
-            is_required = not has_factory and one.default is dataclasses.MISSING
-            yield Slot(one.name, one.name, is_required, default)
+        yield from map(_dataclass_slot, dataclasses.fields(cls))
+
+
+def _dataclass_slot(field: dataclasses.Field[Any]) -> Slot:
+    default: Any = field.default
+    if models.is_pydantic(default) and hasattr(default, "is_required"):  # its `Field(...)`
+        slot = _slot(field.name, default.is_required(), default.default, default.default_factory)
+        return slot._replace(is_required=False)  # as schemas have it since level 3
+    factory = None if field.default_factory is dataclasses.MISSING else field.default_factory
+    return _slot(field.name, not factory and default is dataclasses.MISSING, default, factory)
+
+
+def _slot(name: str, is_required: bool, default: Any, factory: Any) -> Slot:
+    if is_required:
+        return Slot(name, name, True)
+    make = factory or partial(copy.copy, default)
+    return Slot(name, name, False, make, default is not msgspec.UNSET, varies(factory))
+
+
+def varies(factory: Any) -> bool:
+    """Whether a default factory may give another value each time. None stands for no factory."""
+    if factory is None or factory in CONSTANT_FACTORIES:
+        return False
+    if is_record(factory):
+        return bool(post_init_of(factory)) or any(one.is_generated for one in slots_of(factory))
+    code = getattr(factory, "__code__", None)
+    if code is None or code.co_freevars or code.co_argcount:
+        return True
+    if any(isinstance(one, type(code)) for one in code.co_consts):  # a function inside it
+        return True
+    known = {**vars(builtins), **factory.__globals__}
+    return not all(any(known.get(name) is one for one in CONSTANT_FACTORIES)
+                   for name in code.co_names)  # fmt: skip
+
+
+def hints_of(hint: Any) -> dict[str, Any]:
+    """The types of the fields of a class, or of a generic class with its parameters."""
+    cls = get_origin(hint) or hint
+    if models.is_model(cls):
+        return {name: one.annotation for name, one in models.fields_of(cls).items()}
+    hints = get_type_hints(cls, include_extras=True)
+    return {one.name: bind(hints.get(one.name, Any), hint, one.name) for one in slots_of(cls)}
+
+
+def replaced(value: Any, name: str, item: Any) -> Any:
+    """A copy of a record with another value in one field. No hook runs."""
+    if isinstance(value, dict):
+        return {**value, name: item}
+    if isinstance(value, tuple):
+        return value._replace(**{name: item})  # type: ignore[attr-defined]
+    made = copy.copy(value)
+    is_struct = isinstance(value, msgspec.Struct)
+    (msgspec.structs.force_setattr if is_struct else object.__setattr__)(made, name, item)
+    return made
 
 
 def post_init_of(cls: Any) -> Any:
@@ -73,17 +153,19 @@ def post_init_of(cls: Any) -> Any:
 
 def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any]:
     """A function that makes an instance with exactly the given fields, as `copy` would."""
+    if models.is_model(cls):
+        return partial(models.rebuild, cls, models.fields_of(cls))
     hook = post_init_of(cls)
     if issubclass(cls, msgspec.Struct) and hook:
         return partial(_rebuild_struct, cls)
     if issubclass(cls, msgspec.Struct | tuple | dict):
         return lambda fields: cls(**fields)
     names = {slot.name for slot in slots_of(cls)}
-    return partial(_rebuild, cls, hook if hook and _may_derive(cls, hook, names) else None)
+    return partial(_rebuild, cls, hook if hook and may_assign(cls, hook, names) else None)
 
 
-def _may_derive(cls: Any, hook: Any, fields: set[str]) -> bool:
-    """Whether a hook may set attributes that are not fields, by itself or through a method."""
+def may_assign(cls: Any, hook: Any, fields: set[str]) -> bool:
+    """Whether a hook may set attributes other than `fields`, by itself or through a method."""
     return not hasattr(hook, "__code__") or any(
         step.opname == "STORE_ATTR" or step.argval in ("setattr", "vars", *dir(cls))
         for step in dis.get_instructions(hook)

@@ -4,25 +4,35 @@ from __future__ import annotations
 
 import contextlib
 import inspect
+import logging
 import zlib
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, MutableMapping
-from typing import Any, ClassVar, Final, NamedTuple, get_args, get_origin, get_type_hints
+from functools import partial
+from typing import Annotated, Any, ClassVar, Final, NamedTuple, get_args, get_origin, get_type_hints
 
 import msgspec
 
 from pyraft_fast.errors import ConfigError
+from pyraft_fast.machines.arguments import Intake, intake_of
+from pyraft_fast.machines.attributes import ImplicitField, implicit_fields
+from pyraft_fast.machines.codecs import Items, Map, Model, factory_of
+from pyraft_fast.machines.constraints import annotate, check_of
+from pyraft_fast.machines.containers import CounterTable, DefaultTable
 from pyraft_fast.machines.forms import Form, explained, reading
 from pyraft_fast.machines.index import Index
 from pyraft_fast.machines.machine import Command, Converter, Machine, check_names
 from pyraft_fast.machines.records import bind
-from pyraft_fast.machines.state import Field
+from pyraft_fast.machines.state import Field, StoredDict
 from pyraft_fast.machines.table import Table
+from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
 from pyraft_fast.worker.fingerprint import fingerprint
 
-DICTS: Final = (dict, Table, MutableMapping, Mapping)
+logger = logging.getLogger(__name__)
+
+DICTS: Final = (dict, Table, MutableMapping, Mapping, defaultdict, Counter)
 NONE: Final = inspect.Parameter.empty  # in place of a default
 VERSION: Final = "@version"  # of the state, among the fields of a machine that states one
-POSITIONAL: Final = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
 
 
 class Parameter(NamedTuple):
@@ -32,6 +42,7 @@ class Parameter(NamedTuple):
     form: Form
     read: Callable[..., Any]
     is_needed: bool
+    intake: Intake | None  # if its arguments need more than `read`
 
 
 class Method(NamedTuple):
@@ -47,6 +58,7 @@ class Method(NamedTuple):
     answer: Form
     signature: inspect.Signature
     since: int  # the first version of the machine in which it has this meaning
+    keywords: tuple[str, ...]  # its last parameters, which Python callers must name
 
     @property
     def pinned(self) -> str:
@@ -56,7 +68,11 @@ class Method(NamedTuple):
     @property
     def least(self) -> int:
         """The minimum number of arguments."""
-        return sum(one.is_needed for one in self.parameters)
+        parameters = self.parameters
+        count = len(parameters)
+        while count and not parameters[count - 1].is_needed:
+            count -= 1
+        return count
 
     @property
     def most(self) -> int:
@@ -66,19 +82,31 @@ class Method(NamedTuple):
     @property
     def help(self) -> str:
         """What COMMAND DOCS reads: the syntax and the first line of the docstring."""
-        words = [one.name if one.is_needed else f"[{one.name}]" for one in self.parameters]
+        names = [one.name for one in self.parameters]
+        words = [*names[: self.least], *(f"[{name}]" for name in names[self.least :])]
         words += [] if self.more is None else [f"[{self.more.name} ...]"]
         first = (self.function.__doc__ or "").strip().partition("\n")[0]
         line = " ".join([self.name.upper(), *words])
         return f"`{line}`: {first or 'A command of this program.'}"
 
+    @property
+    def positional(self) -> Callable[..., Any]:
+        """The function, with all parameters in the order of a command's words."""
+        function, keywords = self.function, self.keywords
+        count = 1 + len(self.parameters) - len(keywords)
+
+        def call(*args: Any) -> Any:
+            return function(*args[:count], **dict(zip(keywords, args[count:], strict=False)))
+
+        return call if keywords else function
+
     def words(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> list[Any]:
         """A call from Python as the words of a command. Raises TypeError as the method would."""
-        if kwargs or not self.least <= len(args) <= (self.most or len(args)):
+        if kwargs or self.keywords or not self.least <= len(args) <= (self.most or len(args)):
             bound = self.signature.bind(*args, **kwargs)
-            if bound.kwargs:  # an earlier parameter was left out
+            if bound.kwargs:  # an earlier parameter was left out, or some are keyword-only
                 bound.apply_defaults()
-            args = bound.args
+            args = (*bound.args, *bound.kwargs.values())
         forms = [one.form for one in self.parameters]
         if self.more is not None:
             forms += [self.more.form] * (len(args) - len(forms))
@@ -104,6 +132,9 @@ class Shape(NamedTuple):
     inexact_defaults: dict[str, Any]  # as they are stored below agreement level 3
     indexes: Mapping[str, Index[Any]]
     steps: Mapping[str, Step]  # by the field that they fill
+    table_classes: Mapping[str, Callable[..., StoredDict]]
+    empties: frozenset[str]  # fields whose default is not declared, but an empty collection
+    implicit: dict[str, Form]  # fields without an annotation, which schemas leave out
 
     @property
     def version(self) -> int:
@@ -116,10 +147,15 @@ class Shape(NamedTuple):
         return [form for pair in self.tables.values() for form in pair] + [*self.fields.values()]
 
     @property
-    def needs_exact(self) -> bool:
-        """Whether the class uses features that came with agreement level 3."""
+    def level(self) -> int:
+        """The agreement level that the features of the class need."""
+        methods = self.methods.values()
+        given = [one.form for each in methods for one in (*each.parameters, each.more) if one]
+        parts = (part for form in (*self.forms, *given) for part in form.codec.walk(set()))
+        if any(isinstance(part, Model) for part in parts):
+            return COMPLETE_LEVEL
         is_new = bool(self.indexes or self.steps or self.kind.machine_drops)
-        return is_new or any(form.needs_codec for form in self.forms)
+        return MACHINES_LEVEL if is_new or any(form.needs_codec for form in self.forms) else 1
 
     @property
     def plain_bytes(self) -> list[tuple[str, str]]:
@@ -158,6 +194,9 @@ def _look(kind: type[Machine]) -> Shape:
     defaults: dict[str, Any] = {}
     inexact_defaults: dict[str, Any] = {}
     places: dict[str, Field] = {}
+    table_classes: dict[str, Callable[..., StoredDict]] = {}
+    empties: set[str] = set()
+    annotated = _hints(kind, kind.__name__, has_extras=True)
     indexes = dict(inspect.getmembers(kind, lambda value: isinstance(value, Index)))
     base = get_type_hints(Machine)
     hints = {name: hint for name, hint in _hints(kind, kind.__name__).items() if name not in base}
@@ -170,18 +209,17 @@ def _look(kind: type[Machine]) -> Shape:
         if Index in (hint, origin):
             raise ConfigError(f'{where}: say what it orders, as in = Index("seats", "price")')
         if hint in DICTS or origin in DICTS:
-            names, values = get_args(hint) or (str, Any)
             if default is not NONE and default:
                 raise ConfigError(f"{where}: a dict begins empty; fill it in a command")
-            tables[name] = (
-                Form(bind(names, kind, name), f"{where}, its keys", names),
-                Form(bind(values, kind, name), where, values),
-            )
-            if tables[name][0].needs_codec:
-                raise ConfigError(f"{where}: a union of dataclasses can be a value, but not a key")
+            tables[name] = _table(kind, name, hint, annotated[name])
+            table_classes[name] = _table_class(where, origin or hint, default, tables[name][1])
             continue
-        form = fields[name] = Form(bind(hint, kind, name), where, hint)
-        if default is not NONE:
+        form = Form(bind(hint, kind, name), where, hint, bind(annotated[name], kind, name))
+        fields[name] = form
+        if default is NONE and isinstance(form.codec, Items | Map):
+            empties.add(name)
+            defaults[name] = form.keep(factory_of(form.codec)())
+        elif default is not NONE:
             try:
                 defaults[name] = form.keep(default)
             except (msgspec.ValidationError, TypeError) as error:
@@ -202,9 +240,43 @@ def _look(kind: type[Machine]) -> Shape:
     for name, index in indexes.items():
         index.check(f"{kind.__name__}.{name}", tables)
     steps = _steps(kind, {*tables, *fields})
-    for name, place in places.items():
+    implicit = implicit_fields(kind, {*hints, *base})
+    for name, place in (*places.items(), *implicit.items()):
         setattr(kind, name, place)
-    return Shape(kind, tables, fields, defaults, methods, inexact_defaults, indexes, steps)
+    return Shape(
+        kind, tables, fields, defaults, methods, inexact_defaults, indexes, steps, table_classes,
+        frozenset(empties), {name: one.form for name, one in implicit.items()},
+    )  # fmt: skip
+
+
+def _table(kind: type[Machine], name: str, hint: Any, annotated: Any) -> tuple[Form, Form]:
+    """The types of the keys and values of a dict."""
+    where = f"{kind.__name__}.{name}"
+    if get_origin(annotated) is Annotated:
+        annotated, *metadata = get_args(annotated)
+        if check_of(annotate(dict, metadata), is_argument=False):
+            logger.warning("%s: only constraints on its keys and values are checked", where)
+    rest = (int if Counter in (hint, get_origin(hint)) else Any,)
+    pairs = [(*(get_args(one) or (str,)), *rest)[:2] for one in (hint, annotated)]
+    keys, values = (
+        Form(bind(bare, kind, name), place, bare, bind(full, kind, name))
+        for bare, full, place in zip(*pairs, (f"{where}, its keys", where), strict=True)
+    )
+    if keys.needs_codec:
+        raise ConfigError(f"{where}: {keys.title} can be a value, but not a key")
+    return keys, values
+
+
+def _table_class(where: str, origin: Any, default: Any, values: Form) -> Callable[..., StoredDict]:
+    if origin is not defaultdict:
+        return CounterTable if origin is Counter else StoredDict
+    try:
+        factory = getattr(default, "default_factory", None) or factory_of(values.codec)
+    except TypeError:
+        raise ConfigError(
+            f"{where}: say what a missing key has, as in = defaultdict(lambda: ...)"
+        ) from None
+    return partial(DefaultTable, factory=factory)
 
 
 def _steps(kind: type[Machine], fields: set[str]) -> dict[str, Step]:
@@ -234,12 +306,12 @@ def _steps(kind: type[Machine], fields: set[str]) -> dict[str, Step]:
 def _default(kind: type[Machine], name: str) -> Any:
     """A field's default, or NONE."""
     value = inspect.getattr_static(kind, name, NONE)
-    return value.default if isinstance(value, Field) else value
+    return value.default if isinstance(value, Field | ImplicitField) else value
 
 
-def _hints(source: Any, where: str) -> dict[str, Any]:
+def _hints(source: Any, where: str, has_extras: bool = False) -> dict[str, Any]:
     try:
-        return get_type_hints(source)
+        return get_type_hints(source, include_extras=has_extras)
     except NameError as error:
         raise ConfigError(
             f"{where}: {error}: a machine's types must be available in its module at run time"
@@ -263,6 +335,7 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
         raise ConfigError(f"{called} must finish before it returns: make it a plain method")
     signature = inspect.signature(command.method)
     hints = _hints(command.method, called)
+    annotated = _hints(command.method, called, has_extras=True)
     parameters: list[Parameter] = []
     more = None
     for one in [*signature.parameters.values()][1:]:
@@ -270,18 +343,23 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
             raise ConfigError(f"{called}: annotate the type of {one.name!r}, as in {one.name}: str")
         what = f"{called}: {one.name}"
         form = Form(bind(hints[one.name], kind, name), what, hints[one.name])
-        parameter = Parameter(one.name, form, reading(form, what), one.default is one.empty)
-        if one.kind in POSITIONAL:
-            parameters.append(parameter)
-        elif one.kind is one.VAR_POSITIONAL:
+        intake = intake_of(form, bind(annotated[one.name], kind, name), what)
+        parameter = Parameter(one.name, form, reading(form, what), one.default is one.empty, intake)
+        if one.kind is one.VAR_KEYWORD or more is not None:
+            raise ConfigError(
+                f"{what} has no fixed position among the words of a command: take a list or a "
+                "dict in place of *args and **kwargs"
+            )
+        if one.kind is one.VAR_POSITIONAL:
             more = parameter
         else:
-            raise ConfigError(f"{what} is keyword-only, but a command's arguments are positional")
+            parameters.append(parameter)
+    keywords = [name for name, one in signature.parameters.items() if one.kind is one.KEYWORD_ONLY]
     given = [
-        one.replace(annotation=hints[one.name]) for one in [*signature.parameters.values()][1:]
+        one.replace(annotation=annotated[one.name]) for one in [*signature.parameters.values()][1:]
     ]
     signature = signature.replace(
-        parameters=given, return_annotation=hints.get("return", signature.return_annotation)
+        parameters=given, return_annotation=annotated.get("return", signature.return_annotation)
     )
     answer = Form(bind(hints.get("return", Any), kind, name), f"{called}, its answer")
     version = kind.machine_version or 1
@@ -290,5 +368,5 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
         raise ConfigError(f"{called}: since must be a version from 1 to {version}, not {since!r}")
     return Method(
         called, command.method, command.is_write, command.waits, command.grows, tuple(parameters),
-        more, answer, signature, since,
+        more, answer, signature, since, tuple(keywords),
     )  # fmt: skip

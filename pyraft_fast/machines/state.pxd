@@ -14,6 +14,10 @@ cdef class Work:
     cdef public bint is_open
     cdef public bint is_write
     cdef public bint is_exact
+    cdef public bint is_complete
+    cdef int _exact_level
+    cdef int _complete_level
+    cdef public dict resets
     cdef public Py_ssize_t walk_max
     cdef public dict views
     cdef public bint is_early
@@ -21,6 +25,7 @@ cdef class Work:
     cdef public list looks
     cdef public object feed
 
+    @cython.locals(level=int)
     cpdef begin(self, str command, bint is_write, bint may_wait)
     @cython.locals(part=Part)
     cpdef end(self)
@@ -49,6 +54,7 @@ cdef class Part:
     cdef public list scanned
     cdef public list views
     cdef public object conversion
+    cdef public bint is_incomplete
     cdef public object key
     cdef tuple alone
 
@@ -83,6 +89,7 @@ cdef class StoredFields(Part):
     cdef public dict forms
     cdef public dict defaults
     cdef public dict inexact_defaults
+    cdef public frozenset empties
 
     @cython.locals(form=Form)
     cpdef get(self, str name)
@@ -97,6 +104,7 @@ cdef class StoredDict(Part):
 
     @cython.locals(names=Form)
     cpdef str name_of(self, key)
+    cpdef check_write(self, str name)
     cpdef walk(self)
     cpdef bint has(self, str name) except -1
     cpdef bint was_there(self, str name) except -1

@@ -12,7 +12,7 @@ encoded again, and stored because its bytes differ.
 from __future__ import annotations
 
 import gc
-from collections.abc import Iterable, Iterator, KeysView, Mapping
+from collections.abc import Callable, Iterable, Iterator, KeysView, Mapping
 from decimal import Decimal
 from enum import Enum
 from functools import partial
@@ -22,11 +22,11 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from pyraft_fast._digest import asked, lying, storable
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines.forms import Form, explained
 from pyraft_fast.machines.table import Table
 from pyraft_fast.machines.views import Spellings, View
-from pyraft_fast.worker.data.agreement import MACHINES_LEVEL
+from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
 
 if TYPE_CHECKING:
     from pyraft_fast.worker.data.store import Store
@@ -49,10 +49,14 @@ class Work:
         self.store = store  # database 0 of the node
         self.databases = store.databases
         self.notes = store.notes
+        self._exact_level, self._complete_level = MACHINES_LEVEL, COMPLETE_LEVEL  # as C integers
         self.command = ""
         self.is_open = False
         self.is_write = False
         self.is_exact = True  # false below level 3, where commands act as in release 147e794
+        self.is_complete = False  # the cluster has reached COMPLETE_LEVEL
+        # These remove what a command has left in a machine outside its state; see `attributes`.
+        self.resets: dict[Any, Callable[[], Any]] = {}
         self.walk_max = 0  # items of a table that the command may walk; 0 sets no limit
         self.views: dict[str, list[View]] = {}  # by the title of their table
         self.is_early = False  # the agreement level may not allow machines yet
@@ -65,7 +69,12 @@ class Work:
         self.command = command
         self.is_write = is_write
         self.looks = [] if may_wait else None
-        self.is_exact = self.store.level >= MACHINES_LEVEL
+        level = self.store.level
+        self.is_exact = level >= self._exact_level
+        self.is_complete = level >= self._complete_level
+        if self.resets and self.is_complete:
+            for reset in self.resets.values():
+                reset()
         self.is_open = True
 
     def end(self) -> None:
@@ -138,6 +147,8 @@ class Part:
         self.scanned: list[Any] | None = None  # what `held` was made from, if that is all items
         self.views = work.views.setdefault(title, [])
         self.conversion: Any = None  # while some items still have an earlier version's type
+        # The items may lack a field whose default is generated; see `versions.completion`.
+        self.is_incomplete = False
         self.key: Any = title  # wakes blocked callers that looked at all items
         self.alone = (self,)
 
@@ -201,10 +212,23 @@ class Part:
         if self.is_simple:
             return stored
         form = self.form_of(name)
+        if self.is_incomplete and self.work.is_complete:
+            self.check_complete(form, name, stored)
         value = form.fetch(stored, self.work.is_exact)
         if not form.is_fixed:
             self.held[name] = value
         return value
+
+    def check_complete(self, form: Form, name: str, stored: Any) -> None:
+        """Raise TryAgain for an item to which each node would add another generated default."""
+        if form.generated_gaps is None or not form.generated_gaps.in_stored(stored):
+            return
+        if self.work.walk_max:  # the leader fills in the defaults before it migrates a copy
+            raise TooManyItems
+        raise TryAgain(
+            f"'{self.work.command}' was not executed: {self.title}[{name!r}] is still waiting for "
+            "the default of a new field"
+        )
 
     def assign(self, name: str, value: Any) -> None:
         """Set an item. Raises CommandError if the value cannot be stored."""
@@ -240,9 +264,18 @@ class Part:
             raise self.work.refuse(f"{self.title}[{name!r}]")
 
     def kept(self, form: Form, name: str, value: Any, before: Any = None) -> Any:
-        """Like `Form.keep`, but raises a CommandError that names the item."""
+        """Like `Form.keep`, but checks constraints and completes a new value.
+
+        Raises a CommandError that names the item.
+        """
         try:
-            return form.keep(value, before, self.work.is_exact)
+            stored = form.keep(value, before, self.work.is_exact)
+            if form.has_rules and self.work.is_complete and self.work.is_write:
+                if before is None or stored != before:
+                    stored = form.completed(stored)
+                if form.check is not None and stored != before:
+                    form.check(value)
+            return stored
         except (msgspec.ValidationError, TypeError, ValueError, OverflowError) as error:
             raise CommandError(
                 f"{self.work.command} cannot store {self.title}[{name!r}] as {form.title}: "
@@ -261,7 +294,7 @@ class Part:
             stored = self.kept(form, name, value, before)
             if is_set or (stored != before and self.work.is_write):
                 self.changes[name] = stored
-            elif stored != before:
+            elif stored != before and not form.grows_when_read:
                 # Fetching alone may change the bytes: 5 in a float field comes back as 5.0.
                 fresh = form.fetch(before, self.work.is_exact)
                 if stored != self.kept(form, name, fresh, stored):
@@ -338,12 +371,13 @@ class StoredFields(Part):
 
     def __init__(
         self, title: str, work: Work, forms: dict[str, Form], defaults: dict[str, Any],
-        inexact_defaults: dict[str, Any],
+        inexact_defaults: dict[str, Any], empties: frozenset[str],
     ) -> None:  # fmt: skip
         super().__init__(title, work)
         self.forms = forms
         self.defaults = defaults  # as they are stored
         self.inexact_defaults = inexact_defaults
+        self.empties = empties  # collections without a declared default, which begin empty
 
     def form_of(self, name: str) -> Form:
         """The type of a field."""
@@ -354,13 +388,15 @@ class StoredFields(Part):
         stored = self.found(name)
         if stored is not None:
             return stored
+        if name in self.empties and not self.work.is_complete:
+            return None
         return (self.defaults if self.work.is_exact else self.inexact_defaults).get(name)
 
     def get(self, name: str) -> Any:
         """The value of a field. Raises AttributeError if it is unset and has no default."""
         value = self.fetch(name)
         if value is GONE:
-            if name not in self.defaults:
+            if name not in self.defaults or (name in self.empties and not self.work.is_complete):
                 raise AttributeError(f"{self.title}.{name} has no value yet, and no default")
             form = self.forms[name]
             value = form.fetch(self.before(name), self.work.is_exact)
@@ -392,12 +428,23 @@ class StoredDict(Part):
         self.form = form
         self.has_texts = names.kind is str  # for keys
         self.is_simple = form.is_simple
-        self.kind = form.kind
+        self.kind = None if form.has_rules else form.kind  # of values that need no check
         self.spellings = Spellings(self) if names.has_spellings else None
 
     def form_of(self, name: str) -> Form:
         """The same for all items."""
         return self.form
+
+    def check_write(self, name: str) -> None:
+        """Also check a new key against its constraints."""
+        Part.check_write(self, name)
+        if self.names.check is not None and self.work.is_complete and not self.has(name):
+            try:
+                self.names.check(self.key_of(name))
+            except msgspec.ValidationError as error:
+                raise CommandError(
+                    f"{self.work.command} cannot use {name!r} as a key of {self.title}: {error}"
+                ) from None
 
     def name_of(self, key: Any) -> str:
         """The string under which a key is stored."""
@@ -540,7 +587,7 @@ class StoredDict(Part):
     def values(self) -> list[Any]:
         """All values."""
         names = list(self.in_order())
-        is_touched = self.held or self.changes or self.conversion is not None
+        is_touched = self.held or self.changes or self.conversion is not None or self.is_incomplete
         if is_touched or len(names) < MANY_ITEMS or not self.work.is_exact:
             return [self.fetch(name) for name in names]
         if self.is_simple or len(names) < len(self.data):  # strings may be packed; some are due

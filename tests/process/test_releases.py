@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import re
+import shutil
 import subprocess
 import sys
 import threading
@@ -11,16 +12,19 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import field, make_dataclass
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
+from uuid import UUID, uuid4
 
 import pytest
 import redis
 
-from pyraft_fast import RaftNode
+from pyraft_fast import RaftNode, read, write
 from pyraft_fast.client import Client
 from pyraft_fast.errors import RaftException
+from tests.machines.bench import machine
 from tests.machines.seats import EURO, RELEASES, First, Renamed, Seat, Second, Third
 from tests.process.cluster import ROOT, Node, cluster, eventually, free_port, moment
 from tests.samples import IS_LONG, THINK_SECONDS, sample
@@ -258,3 +262,43 @@ def longest_pause(node: Node, version: int) -> float:
     pause = max(after - before for before, after in pairwise(times))
     print(f"version {version}: {time.monotonic() - began:.1f} s, longest pause {pause:.3f} s")
     return pause
+
+
+def tagged(version: int, *fields: Any, earlier: Any = ()) -> Any:
+    """A release of a machine whose items have these fields."""
+    item = make_dataclass("Item", [("name", str), *fields])
+
+    def add(self: Any, key: str, item: Any) -> None:
+        self.items[key] = item
+
+    def every(self: Any) -> Any:
+        return self.items
+
+    add.__annotations__["item"] = item
+    body = {"add": write(add), "every": read(every)}
+    return machine({"items": dict[str, item]}, body, version=version, earlier=earlier)
+
+
+def test_generated_defaults_are_made_once_on_every_path(tmp_path: Path) -> None:
+    port, first = free_port(), tagged(1)
+    second = tagged(2, ("id", UUID, field(default_factory=uuid4)), earlier=[first])
+
+    def running(kind: Any) -> RaftNode:
+        return RaftNode("1", f"127.0.0.1:{port}", folder=tmp_path, machines=[kind])
+
+    with running(first) as node:
+        node.sync[first].add("old", {"name": "pen"})
+    with running(second) as node, redis.Redis(port=port) as client:
+        json = '{"name": "ink"}'
+        client.execute_command("m.add", "plain", json)
+        until_ms = client.execute_command("raft.clock") + 60_000
+        client.execute_command("raft.once", "s", 1, until_ms, "m.add", "once", json)
+        with client.pipeline() as pipeline:
+            pipeline.watch("key")
+            pipeline.multi()
+            pipeline.execute_command("m.add", "multi", json).execute()
+        items = node.sync[second].every()
+        assert len({one["id"] for one in items.values()}) == 4
+        shutil.copytree(tmp_path, crashed := tmp_path.with_name(f"{tmp_path.name}-crashed"))
+    with RaftNode("1", f"127.0.0.1:{port}", folder=crashed, machines=[second]) as node:
+        assert node.sync[second].every() == items

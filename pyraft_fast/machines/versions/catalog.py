@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from pyraft_fast.machines.shape import VERSION
-from pyraft_fast.machines.versions.schema import Schema
+from pyraft_fast.machines.versions.schema import Labels, Schema
 from pyraft_fast.worker.data.agreement import MACHINES
 from pyraft_fast.worker.data.databases import Databases
 from pyraft_fast.worker.data.store import Store
@@ -26,6 +26,10 @@ class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
     needs: dict[str, int] = {}  # the versions of other machines that this version came with
     backup: str = ""  # where the snapshot from before the last migration is
     problem: str = ""  # why the last step failed
+    # From agreement level 4 on:
+    labels: dict[str, Labels] = {}  # by field
+    defaults: dict[str, bytes] = {}  # of single values, as they were when the field appeared
+    complete: list[str] = []  # the fields whose values are known to have every default stored
 
     def but(self, **changes: Any) -> Entry:
         """A copy with some fields changed."""

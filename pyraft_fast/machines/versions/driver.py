@@ -7,6 +7,8 @@
 A `migrate` that walks a large table cannot be cut into steps. The machine is then frozen, a forked
 copy runs `migrate`, and the result goes through the log in chunks.
 
+Before and after a migration it records the class in charge, and completes the values for it.
+
 Progress is in the catalog, so a new leader carries on. The jobs here are generators that yield the
 seconds they want to wait.
 """
@@ -24,11 +26,13 @@ from urllib.parse import quote
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines.versions.catalog import Entry
+from pyraft_fast.machines.versions.completion import fills
 from pyraft_fast.machines.versions.forked import Forked
 from pyraft_fast.machines.versions.lineage import Lineage, Release
 from pyraft_fast.machines.versions.migration import ITEMS_MAX, Migration
 from pyraft_fast.machines.versions.steps import step_words
 from pyraft_fast.machines.views import END
+from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL
 from pyraft_fast.worker.upgrading import MIGRATE, Cluster
 
 Job: TypeAlias = Generator[float, None, None]
@@ -117,11 +121,39 @@ class Driver:
             release = None
         if entry.converting:
             return None if release is None else self._convert(release, min(entry.converting))
-        if following is not None and self.is_shared(following):
+        is_due = following is not None and self.is_shared(following)
+        if release and (lineage.has_complete_values or not is_due):
+            if not lineage.is_recorded(release):
+                return self._note(**lineage.record(release))
+            for field in lineage.incomplete(release):
+                return self._complete(release, field)
+        if following is not None and is_due and not self._is_level_rising:
             return self._migrate(Migration(lineage, following))
-        if release and (entry.version, entry.schema) != (release.version, release.schema):
-            return self._note(version=release.version, schema=release.schema)
         return self._note(problem="") if entry.problem else None
+
+    @property
+    def _is_level_rising(self) -> bool:
+        """A migration raises the level if all nodes know it, and then has complete values."""
+        if self._lineage.has_complete_values:
+            return False
+        known: int = min(self._cluster.overview()["nodes"].values())
+        return known >= COMPLETE_LEVEL
+
+    def _complete(self, release: Release, field: str) -> Job:
+        serial = self._lineage.entry.serial
+        yield from self._fill(release, field)
+        is_news = field in release.with_generated and self._lineage.entry.serial != serial
+        yield from self._submit(MIGRATE, "filled", field, is_news)
+
+    def _fill(self, release: Release, field: str) -> Job:
+        schema = self._lineage.entry.schema
+        for title, items in fills(release, field):
+            if items:
+                yield from self._submit(MIGRATE, "fill", title, items)
+            else:
+                yield POLL_SECONDS
+            if not self.is_shared(release) or self._lineage.entry.schema != schema:
+                raise TryAgain
 
     def _note(self, **changes: Any) -> Job:
         entry = self._lineage.entry.but(**{"version": self._lineage.version, **changes})
@@ -165,7 +197,7 @@ class Driver:
         # A node alone switches before it serves anybody, while the snapshot is still being written.
         yield from self._save(path, waits=not is_small or len(self._cluster.machine_notes()) > 1)
         needs = {other: at for other, at in self._needs.items() if other != lineage.name and at > 1}
-        entry = Entry(release.version, release.schema, needs=needs, backup=f"{path} on node {nid}")
+        entry = Entry(**lineage.record(release), needs=needs, backup=f"{path} on node {nid}")
         if fits:
             yield from self._switch(
                 release.step_name, "switch", entry, migration.before, 2 * ITEMS_MAX, is_small
@@ -201,6 +233,8 @@ class Driver:
         yield from self._note(is_frozen=True, problem="")
         if not self._lineage.entry.is_frozen:  # a step of an earlier job came first
             raise TryAgain
+        for field in migration.prefilled:
+            yield from self._fill(migration.release, field)
         with closing(self._fork(migration.export)) as child:
             yield from _until(lambda: not child.is_running or not self.is_shared(migration.release))
             if child.is_running:

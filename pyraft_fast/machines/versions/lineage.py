@@ -4,15 +4,25 @@ from __future__ import annotations
 
 import ast
 from functools import cached_property
+from typing import Any
 
+from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, TryAgain
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import VERSION, Method, shape_of
-from pyraft_fast.machines.state import StoredDict, Work
+from pyraft_fast.machines.state import Part, StoredDict, Work
 from pyraft_fast.machines.versions import catalog
 from pyraft_fast.machines.versions.conversion import Conversion
-from pyraft_fast.machines.versions.schema import TABLE, Schema, losses, schema_of
-from pyraft_fast.worker.data.agreement import MACHINES, MACHINES_LEVEL, Meaning
+from pyraft_fast.machines.versions.schema import (
+    TABLE,
+    Labels,
+    Schema,
+    labels_of,
+    losses,
+    relabelings,
+    schema_of,
+)
+from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL, MACHINES, MACHINES_LEVEL, Meaning
 from pyraft_fast.worker.fingerprint import fingerprint, module_tree
 from pyraft_fast.worker.upgrading import MIGRATE
 
@@ -50,7 +60,15 @@ class Release:
         stated = owner.get("machine_version", 0)
         is_own = owner.get("machine_name") == machine.machine_name and stated > 1
         self._migrate_version: int = stated if is_own else 0
-        self.level = MACHINES_LEVEL if self.shape.needs_exact else 1
+        self.level = self.shape.level
+        forms = {**self.shape.fields, **{name: one.form for name, one in self.tables.items()}}
+        # The fields whose values may lack a default, and those where it is a generated one.
+        self.with_defaults = [name for name, form in forms.items() if form.gaps]
+        self.with_generated = [name for name, form in forms.items() if form.generated_gaps]
+
+    def part_of(self, field: str) -> Part:
+        """Where a field is stored."""
+        return self.tables.get(field, self.machine._fields)
 
     def runs_migrate(self, source: int) -> bool:
         """Whether `migrate` is due for a state of version `source`.
@@ -63,6 +81,17 @@ class Release:
     def schema(self) -> Schema:
         """What this class stores."""
         return schema_of(self.shape)
+
+    @cached_property
+    def labels(self) -> dict[str, Labels]:
+        """What the names in its types stand for, by field."""
+        return labels_of(self.shape)
+
+    def losses(self, field: str, stored: catalog.Entry, may_grow: bool = True) -> list[str]:
+        """Why this class cannot read a field that was stored as an entry describes it."""
+        return losses(field, stored.schema[field], self.schema.get(field), may_grow) or relabelings(
+            field, stored.labels.get(field, {}), self.labels.get(field, {})
+        )
 
     @cached_property
     def step_name(self) -> str:
@@ -108,6 +137,7 @@ class Lineage:
         self._fields = work.databases.enter(self.name).data
         self._stored: bytes | None = None
         self._entry = catalog.Entry()
+        self.follow_catalog()
 
     # The state
 
@@ -119,10 +149,15 @@ class Lineage:
         return self._entry
 
     def follow_catalog(self) -> None:
-        """Set up the conversions that the catalog names, and end all others."""
+        """Set up the defaults and conversions that the catalog names, and end all others."""
         self._stored = self._catalog.get(self.name)
         entry = self._entry = catalog.decode(self._stored)
         for release in self.releases.values():
+            release.machine._fields.defaults = release.shape.defaults | self._kept_defaults(release)
+            lacking = {*release.with_generated} - self._complete(release)
+            release.machine._fields.is_incomplete = bool(lacking - release.tables.keys())
+            for name, table in release.tables.items():
+                table.is_incomplete = name in lacking
             for name in release.shape.steps.keys() & release.tables.keys():
                 table = release.tables[name]
                 if release.version != entry.version or name not in entry.converting:
@@ -131,6 +166,71 @@ class Lineage:
                 table.conversion = table.conversion or Conversion(table, release.shape.steps[name])
                 table.conversion.cursor = entry.converting[name]
                 table.store.chores.add(table.conversion.prepare)
+
+    def _carried(self, release: Release) -> set[str]:
+        """The fields that a class takes over from the catalog's entry without a converter."""
+        entry, shape = self._entry, release.shape
+        replaced = {*shape.steps, *shape.kind.machine_drops}
+        names = entry.schema.keys() - (replaced if release.version != entry.version else ())
+        return {name for name in names if not release.losses(name, entry)}
+
+    def _kept_defaults(self, release: Release) -> dict[str, Any]:
+        """The stored form of the defaults that a class cannot change any more."""
+        defaults = self._entry.defaults
+        names = defaults and self._carried(release)
+        return {name: unpackb(one) for name, one in defaults.items() if name in names}
+
+    def _complete(self, release: Release) -> set[str]:
+        """The fields whose values lack none of the defaults of a class."""
+        entry = self._entry
+        names = entry.complete and self._carried(release).intersection(entry.complete)
+        return {name for name in names if entry.schema[name] == release.schema[name]}
+
+    @property
+    def has_complete_values(self) -> bool:
+        """Whether the agreement level lets the catalog record labels and defaults."""
+        return self.work.store.level >= COMPLETE_LEVEL
+
+    def record(self, release: Release) -> dict[str, Any]:
+        """What the catalog's entry says while a class is in charge."""
+        found: dict[str, Any] = {"version": release.version, "schema": release.schema}
+        if self.has_complete_values:
+            self.follow_catalog()
+            fields = release.machine._fields
+            found["labels"], found["complete"] = release.labels, sorted(self._complete(release))
+            found["defaults"] = {
+                name: bytes(packb(fields.forms[name].completed(stored)))
+                for name, stored in fields.defaults.items()
+            }
+        return found
+
+    def is_recorded(self, release: Release) -> bool:
+        """Whether the catalog describes this very class."""
+        entry = self.entry
+        if (entry.version, entry.schema) != (release.version, release.schema):
+            return False
+        has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
+        return not self.has_complete_values or (has_defaults and entry.labels == release.labels)
+
+    def incomplete(self, release: Release) -> list[str]:
+        """The fields that are due to be completed for the class in charge; see `completion`."""
+        complete = self.entry.complete
+        names = release.with_defaults if self.has_complete_values else ()
+        return [name for name in names if name not in complete]
+
+    def overruled_defaults(self) -> list[str]:
+        """The single values that were never set, and keep another default than their class has."""
+        release = self.releases.get(self.entry.version)
+        if release is None or self.conflict:
+            return []
+        fields = release.machine._fields
+        return [
+            name
+            for name, stored in release.shape.defaults.items()
+            if name not in fields.data and packb(stored) != packb(fields.defaults[name])
+            and fields.forms[name].generated_gaps is None
+            and fields.forms[name].fetch(stored) != fields.forms[name].fetch(fields.defaults[name])
+        ]  # fmt: skip
 
     def stop_views(self) -> None:
         """The contents of the tables are being replaced."""
@@ -179,6 +279,13 @@ class Lineage:
         release = self.releases.get(self.version)
         return self.entry.schema or (release.schema if release else {})
 
+    @property
+    def described(self) -> catalog.Entry:
+        """The version, schema and labels of the state, as far as they are known."""
+        release = self.releases.get(self.version)
+        labels = self.entry.labels or (release.labels if release else {})
+        return catalog.Entry(self.version, self.schema, labels=labels)
+
     def holds(self, field: str, schema: Schema) -> bool:
         """Whether anything is stored for a field of the schema."""
         if TABLE in schema[field]:
@@ -196,9 +303,9 @@ class Lineage:
                  if name not in release.shape.steps]  # fmt: skip
         # Nodes trust a stated version, so they would run a grown class next to the old one.
         may_grow = not release.shape.kind.machine_version
-        for name, stored in entry.schema.items():
+        for name in entry.schema:
             if self.holds(name, entry.schema) or (name in release.schema and not may_grow):
-                found += losses(name, stored, release.schema.get(name), may_grow)
+                found += release.losses(name, entry, may_grow)
         if found:
             self.conflict = (
                 f"{self.name} was stored with other fields than this program's version {version} "

@@ -5,14 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
+from msgspec import ValidationError
+
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import KIB, MIB
+from pyraft_fast.machines.forms import explained
+from pyraft_fast.machines.machine import NothingYet
 from pyraft_fast.machines.shape import VERSION
 from pyraft_fast.machines.state import Part, TooManyItems
 from pyraft_fast.machines.versions.catalog import Entry, stores_of
 from pyraft_fast.machines.versions.conversion import Conversion, converted
 from pyraft_fast.machines.versions.lineage import Lineage, Release
-from pyraft_fast.machines.versions.schema import TABLE, Schema, losses, stored_type
+from pyraft_fast.machines.versions.schema import TABLE, labels, losses, relabelings, stored_type
 from pyraft_fast.worker.data.databases import Databases
 from pyraft_fast.worker.upgrading import MIGRATE
 
@@ -41,15 +45,16 @@ def _is_replaced(part: Part, name: str) -> bool:
 class Migration:
     """The step from the stored version to `release`. Failures raise CommandError.
 
-    `schema` is the stored version's. The log supplies it, since not every node has the old class.
+    `stored` describes the stored version. The log supplies it, since a node may lack its class.
     """
 
-    def __init__(self, lineage: Lineage, release: Release, schema: Schema | None = None) -> None:
+    def __init__(self, lineage: Lineage, release: Release, stored: Entry | None = None) -> None:
         self._lineage = lineage
         self._work = lineage.work
         self._steps = release.shape.steps
         self._drops = release.shape.kind.machine_drops
-        self._schema = lineage.schema if schema is None else schema
+        self._stored = lineage.described if stored is None else stored
+        self._schema = self._stored.schema
         self.release = release
         self.source = lineage.version
         self.converting = sorted(self._steps.keys() & release.tables.keys())
@@ -64,7 +69,21 @@ class Migration:
     @property
     def before(self) -> bytes:
         """The stored version and its schema, for the log entry that switches."""
-        return Entry(self.source, self._schema).encode()
+        is_known = self._lineage.has_complete_values  # earlier releases would not compare labels
+        return (self._stored if is_known else self._stored.but(labels={})).encode()
+
+    @property
+    def prefilled(self) -> list[str]:
+        """The fields whose generated defaults must be stored before `migrate` may read them."""
+        release = self.release
+        if not (self._lineage.has_complete_values and release.runs_migrate(self.source)):
+            return []
+        return [name for name in self._carried() if name in release.with_generated]
+
+    def _carried(self) -> list[str]:
+        """The fields that the new class takes over as they are."""
+        names = sorted(self._schema.keys() - {*self._steps, *self._drops})
+        return [name for name in names if not self.release.losses(name, self._stored)]
 
     @property
     def is_small(self) -> bool:
@@ -77,6 +96,7 @@ class Migration:
     def rehearse(self, items_max: int = ITEMS_MAX) -> bool:
         """Try it without changing anything; False if `migrate` is too large for one entry."""
         self._check_plan()
+        self._check_limits()
         for name in self.converting:
             step, form = self._steps[name], self.release.tables[name].form
             title = self._title(step.source)
@@ -87,6 +107,21 @@ class Migration:
         except TooManyItems:
             return False
         return True
+
+    def _check_limits(self) -> None:
+        """Refuse a stricter `msgspec.Meta`, if stored values could not be read with it."""
+        for field in self._carried():
+            part = self.release.part_of(field)
+            form = part.form_of(field)
+            names = part.data if field in self.release.tables else {field} & part.data.keys()
+            for name in () if form.check is None else names:
+                try:
+                    form.fetch(part.data[name])
+                except ValidationError as error:
+                    raise CommandError(
+                        f"{part.title}[{name!r}] does not fit {form.title}: {explained(error)}; "
+                        f"change it first, or convert {field} with @converts"
+                    ) from None
 
     def _check_plan(self) -> None:
         if self.source != self.release.version - 1 and self.source not in (
@@ -102,7 +137,12 @@ class Migration:
             taken = stored_type(step.old)
             if name in self.converting:
                 taken = {TABLE: {**self.release.schema[name][TABLE], "[]": taken}}
-            for loss in losses(step.source, self._schema[step.source], taken):
+            names = labels(step.old.codec, "[]" if name in self.converting else "")
+            names |= {path: one for path, one in self.release.labels.get(name, {}).items()
+                      if path.startswith(".keys()") and name in self.converting}  # fmt: skip
+            found = losses(step.source, self._schema[step.source], taken)
+            old = self._stored.labels.get(step.source, {})
+            for loss in found or relabelings(step.source, old, names):
                 raise CommandError(f"{step.function.__name__} does not fit the data: {loss}")
 
     def run(self, items_max: int, commits: bool = True, is_alone: bool = False) -> None:
@@ -161,7 +201,7 @@ class Migration:
                 machine.migrate(self.source)
         except MemoryError:
             raise
-        except Exception as error:
+        except (Exception, NothingYet) as error:
             raise CommandError(f"`migrate` raised {type(error).__name__}: {error}") from None
         for name in self._drops:
             fields.remove(name)
@@ -174,7 +214,7 @@ class Migration:
         for name, stored in self._schema.items():
             if name in handled or not self._holds(name):
                 continue
-            for loss in losses(name, stored, self.release.schema.get(name)):
+            for loss in self.release.losses(name, self._stored):
                 if TABLE in stored:
                     table = self.release.tables.get(name)
                     is_replaced = table is not None and all(

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
-from typing import Any
+from typing import Any, Final
 
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines.state import Work
 from pyraft_fast.machines.versions import catalog
+from pyraft_fast.machines.versions.completion import fills
 from pyraft_fast.machines.versions.driver import Driver
-from pyraft_fast.machines.versions.lineage import Lineage
+from pyraft_fast.machines.versions.lineage import Lineage, Release
 from pyraft_fast.machines.versions.migration import Migration
 from pyraft_fast.machines.versions.steps import Steps, step_words
 from pyraft_fast.machines.views import END
 from pyraft_fast.worker.data.agreement import MACHINES, MACHINES_LEVEL
 from pyraft_fast.worker.upgrading import MIGRATE, Cluster, MachineVersions, Note, Offer
+
+OURS: Final = ("leader-tasks",)  # machines that a node adds by itself, while it needs them
 
 
 class Registry(MachineVersions):
@@ -70,6 +73,22 @@ class Registry(MachineVersions):
 
     def conflicts(self) -> list[str]:
         return [one.conflict for one in self.lineages.values() if one.conflict and not one.next]
+
+    def warnings(self) -> list[str]:
+        databases = self._work.databases
+        unclaimed = databases.enter(MACHINES).data.keys() - self.lineages.keys() - {*OURS}
+        found = [
+            f"this node holds the state of a machine {name!r}, which this program does not have; "
+            f"if its class was renamed, keep the name, as in class New(Machine, name={name!r})"
+            for name in sorted(unclaimed)
+            if any(store.data for store in catalog.stores_of(databases, name))
+        ]
+        return found + [
+            f"{name}.{field} keeps the default that it has had so far; to give it the new one, "
+            "assign it in a write or in `migrate`"
+            for name, lineage in self.lineages.items()
+            for field in lineage.overruled_defaults()
+        ]
 
     def machine_of(self, command: str) -> str:
         return self._owners[command].name if command in self._owners else ""
@@ -128,6 +147,7 @@ class Registry(MachineVersions):
         while True:
             lineage.examine()
             entry, release, serial = lineage.entry, lineage.next, lineage.entry.serial
+            current = None if lineage.conflict else lineage.releases.get(lineage.active)
             if lineage.conflict and (entry.converting or release is None):
                 raise CommandError(lineage.conflict)
             if entry.converting:
@@ -136,18 +156,24 @@ class Registry(MachineVersions):
                 yield step_words(lineage, release.step_name, "convert", table, END)
             elif entry.spare:
                 yield step_words(lineage, MIGRATE, "discard")
+            elif current is not None and not lineage.is_recorded(current):
+                data = catalog.Entry(**lineage.record(current)).encode()
+                yield step_words(lineage, MIGRATE, "note", data)
+            elif current is not None and lineage.incomplete(current):
+                field = lineage.incomplete(current)[0]
+                yield from _fill_entries(lineage, current, field)
+                yield step_words(lineage, MIGRATE, "filled", field, lineage.entry.serial != serial)
             elif release is not None:
                 migration = Migration(lineage, release)
+                for field in migration.prefilled:
+                    yield from _fill_entries(lineage, release, field)
                 migration.rehearse(0)
-                data = catalog.Entry(release.version, release.schema).encode()
+                data = catalog.Entry(**lineage.record(release)).encode()
                 yield step_words(
                     lineage, release.step_name, "switch", data, {}, migration.before, 0, True
                 )
                 if lineage.entry.version != release.version:
                     raise CommandError(f"{lineage.name}: the migration did not take effect")
-            elif (entry.version, entry.schema) != (lineage.newest.version, lineage.newest.schema):
-                data = catalog.Entry(lineage.newest.version, lineage.newest.schema).encode()
-                yield step_words(lineage, MIGRATE, "note", data)
             else:
                 return
             if lineage.entry.serial == serial:
@@ -183,3 +209,9 @@ class Registry(MachineVersions):
                 "backup": entry.backup,
             }  # fmt: skip
         return {**self.cluster.overview(), "machines": machines}
+
+
+def _fill_entries(lineage: Lineage, release: Release, field: str) -> Iterator[list[Any]]:
+    for title, items in fills(release, field):
+        if items:
+            yield step_words(lineage, MIGRATE, "fill", title, items)

@@ -12,12 +12,15 @@ from typing import Any, Final
 
 from msgspec import inspect as kinds
 
-from pyraft_fast.machines.codecs import Choice, Codec, Items, Map, Record, Row, Scalar
+from pyraft_fast.machines.codecs import Choice, Codec, Deque, Items, Map, Record, Row, Scalar
 from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.shape import VERSION, Shape
 
 Type = dict[str, Any]
 Schema = dict[str, Type]  # by field of the machine
+# What the names in a program stand for in the data, by path and name: {"[].state": {"PAID": "2"}}.
+Labels = dict[str, dict[str, str]]
+KEY_FIELDS: Final = "the list of fields"
 TABLE: Final = "table"
 OPTIONAL: Final = "?"  # ends the name of a field that has a default
 
@@ -47,6 +50,7 @@ def describe(codec: Codec, outer: tuple[Codec, ...] = ()) -> Type:
             return {name: {} for info in codec.infos for name in _names(info)}
         case Items():
             name = "set" if codec.cls in (set, frozenset) else "list"
+            name = "deque" if isinstance(codec, Deque) else name
             return {name: {"[]": describe(codec.item, outer)}}
         case Row():
             return {
@@ -77,6 +81,55 @@ def _names(info: Any) -> list[str]:
         return [*map(repr, info.values)]
     name = type(info).__name__.removesuffix("Type")
     return [name if name in ("None", "Any", "Decimal", "UUID") else name.lower()]
+
+
+def labels_of(shape: Shape) -> dict[str, Labels]:
+    """The labels of each field of a class that has any."""
+    found = {name: labels(form.codec) for name, form in shape.fields.items()}
+    for name, (keys, values) in shape.tables.items():
+        found[name] = labels(keys.codec, ".keys()") | labels(values.codec, "[]")
+    return {name: one for name, one in found.items() if one}
+
+
+def labels(codec: Codec, path: str = "", outer: tuple[Codec, ...] = ()) -> Labels:
+    """The members of the enums in a type, and the fields that are stored under another name."""
+    own: dict[str, str] = {}
+    inner: list[tuple[str, Codec]] = []
+    match codec:
+        case Scalar():
+            enums = [info.cls for info in codec.infos if isinstance(info, kinds.EnumType)]
+            own = {name: repr(one.value) for cls in enums for name, one in cls.__members__.items()}
+        case Items():
+            inner = [("[]", codec.item)]
+        case Row():
+            inner = [(f"[{at}]", one) for at, one in enumerate(codec.items)]
+        case Map():
+            inner = [(".keys()", codec.key), ("[]", codec.item)]
+        case Choice():
+            tags = {one: "".join(f"({tag})" for tag in codec.tags[one].values())
+                    for one in codec.tags}  # fmt: skip
+            inner = [(tags.get(one, ""), one) for one in codec.members]
+        case Record() if codec not in outer:
+            slots, outer = [slot for slot, _ in codec.fields], (*outer, codec)
+            inner = [(f".{slot.stored_name}", one) for slot, one in codec.fields]
+            own = {one.name: one.stored_name for one in slots if one.name != one.stored_name}
+            if path.startswith(".keys()"):  # a key is found by its JSON, to the letter
+                own[KEY_FIELDS] = f"({', '.join(one.stored_name for one in slots)})"
+    found = {path: own} if own else {}
+    for step, one in inner:
+        for place, names in labels(one, path + step, outer).items():
+            found[place] = found.get(place, {}) | names
+    return found
+
+
+def relabelings(where: str, old: Labels, new: Labels) -> list[str]:
+    """The names that would stand for other data. Renaming a member of an enum changes none."""
+    return [
+        f"{where}{path} has {name} stored as {stored}, but declared as {new[path][name]}"
+        for path, names in old.items()
+        for name, stored in names.items()
+        if new.get(path, {}).get(name, stored) != stored
+    ]
 
 
 def differences(where: str, old: Type, new: Type | None, may_grow: bool = True) -> Iterator[str]:

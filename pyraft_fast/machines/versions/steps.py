@@ -27,6 +27,10 @@ def step_words(lineage: Lineage, name: str, step: str, *arguments: Any) -> list[
     return [name, lineage.name, lineage.entry.serial, step, *arguments]
 
 
+def _description(entry: Entry) -> tuple[Any, ...]:
+    return entry.version, entry.schema, entry.labels
+
+
 class Steps:
     """Applies one entry. Each step returns the new catalog entry."""
 
@@ -62,7 +66,7 @@ class Steps:
                 if said:
                     commands[name] = read_value(said)
             store.agree(store.agreement._replace(commands=commands, index=store.version))
-        elif (before.version, before.schema) != (after.version, after.schema):
+        elif _description(before) != _description(after):
             store.agree(store.agreement)  # nodes compare their programs with it again
 
     def note(self, data: bytes) -> Entry:
@@ -71,6 +75,27 @@ class Steps:
         is_current = stored_version(self._databases, self._machine) in (0, entry.version)
         return entry if is_current else self._entry
 
+    # Storing defaults; see `completion`
+
+    def fill(self, title: str, items: list[Any]) -> Entry:
+        """Replace values by their complete form, unless a command has written them since."""
+
+        def put(store: Store) -> None:
+            for name, old, new in zip(items[::3], items[1::3], items[2::3], strict=True):
+                if store.data.get(name) == old:
+                    store.data.keep(name, new)
+
+        self._databases.change(title, MIGRATE, put)
+        for view in self._work.views.get(title, ()):
+            view.update(items[::3])
+        return self._entry
+
+    def filled(self, field: str, has_generated: bool) -> Entry:
+        """Record that a field is complete. Readers of changes have yet to see generated values."""
+        if has_generated and self._work.feed is not None:
+            self._work.feed.replaced()
+        return self._entry.but(complete=sorted({*self._entry.complete, field}))
+
     # Converting in place. These two need the class of the new version.
 
     def switch(
@@ -78,7 +103,7 @@ class Steps:
     ) -> Entry:
         """Put the new version in charge. With `is_all`, convert its tables right away."""
         entry, lineage = decode(data), self._lineages[self._machine]
-        migration = Migration(lineage, lineage.releases[entry.version], decode(before).schema)
+        migration = Migration(lineage, lineage.releases[entry.version], decode(before))
         if migration.source >= entry.version:
             return self._entry
         try:

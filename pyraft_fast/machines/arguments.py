@@ -1,0 +1,119 @@
+"""Checks and completes a command's arguments once, on the node that has received the call.
+
+A write is decoded on every node and again in each replay. So constraints, pydantic's validators and
+default factories run before the log, where they may use the clock or `uuid4`, and may change in a
+later release. For example, `SHOP.ADD {"item":"pen"}` is logged with the id that this node has made.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Sequence
+from itertools import chain, repeat
+from typing import Any
+
+import msgspec
+
+from pyraft_fast.errors import ConfigError, TryAgain
+from pyraft_fast.machines.codecs import Record, Use, Validated
+from pyraft_fast.machines.constraints import check_of
+from pyraft_fast.machines.forms import Form, misfit, reading
+from pyraft_fast.machines.records import may_assign
+from pyraft_fast.machines.state import Work
+from pyraft_fast.worker.data.agreement import MACHINES_LEVEL
+
+
+class Intake:
+    """How the arguments of one parameter are accepted. `what` names it in errors."""
+
+    def __init__(self, form: Form, annotated: Any, what: str) -> None:
+        self._form = form
+        self._what = what
+        self._read = reading(form, what)
+        self._check = check_of(annotated, is_argument=True)
+        records = [one for one in form.codec.walk(set()) if isinstance(one, Record)]
+        self._has_validators = any(isinstance(one, Validated) for one in records)
+        self._has_hooks = any(
+            one.post_init and may_assign(one.cls, one.post_init, set()) for one in records
+        )  # that may set a field to the time of day
+        self.is_needed = bool(
+            self._check or self._has_validators or self._has_hooks or form.generated_gaps
+        )
+
+    def accept(self, word: Any, is_exact: bool, is_typed: bool) -> Any:
+        """The value in a new word, checked in every way. Raises CommandError."""
+        return self._accept(word, is_exact, is_typed)[0]
+
+    def _accept(self, word: Any, is_exact: bool, is_typed: bool) -> tuple[Any, bool]:
+        """Also returns whether a validator in `Annotated` has replaced the value."""
+        form = self._form
+        try:
+            if self._has_validators:
+                use = Use.NEW_ARGUMENT if is_typed else Use.NEW_TEXT
+                value = form.codec.lift(form.data(word), use)
+            else:
+                value = self._read(word, is_exact, is_typed)
+            checked = value if self._check is None else self._check(value)
+        except (msgspec.DecodeError, ValueError) as error:
+            raise misfit(form, self._what, word, error) from None
+        return checked, checked is not value and checked != value
+
+    def prepare(self, word: Any, is_exact: bool, is_typed: bool, may_replace: bool) -> Any:
+        """The word to put into the log. Raises CommandError."""
+        form = self._form
+        if form.is_prepared(word):  # its command had to wait, and is admitted again
+            return word
+        varies = may_replace and ((self._has_hooks and not is_typed) or self._has_gaps(word))
+        if not (varies or self._check or self._has_validators):
+            return word
+        value, is_replaced = self._accept(word, is_exact, is_typed)
+        if not (may_replace and (varies or is_replaced or self._has_validators)):
+            return word
+        try:
+            return form.plain(value) if form.takes_bytes else form.prepared(value)
+        except (TypeError, ValueError, OverflowError) as error:
+            raise misfit(form, self._what, word, error) from None
+
+    def _has_gaps(self, word: Any) -> bool:
+        gaps = self._form.generated_gaps
+        with contextlib.suppress(msgspec.DecodeError, ValueError):  # reading it will say so
+            return gaps is not None and gaps.in_data(self._form.data(word))
+        return False
+
+    def logged(self, work: Work) -> Callable[..., Any]:
+        """What reads a word from the log on one node."""
+
+        def read(word: Any, is_exact: bool, is_typed: bool) -> Any:
+            # The write was prepared for the previous version or level, and logged after the switch.
+            if work.is_complete and self._has_gaps(word):
+                raise TryAgain(f"'{work.command}' was not executed: it crossed an upgrade")
+            return self._read(word, is_exact, is_typed)
+
+        return self._read if self._form.generated_gaps is None else read
+
+
+def intake_of(form: Form, annotated: Any, what: str) -> Intake | None:
+    """A parameter's intake, or None if reading a word is all it needs. Raises ConfigError."""
+    try:
+        intake = Intake(form, annotated, what)
+    except TypeError as error:
+        raise ConfigError(f"{what}: {error}") from None
+    return intake if intake.is_needed else None
+
+
+class Preparation:
+    """The intakes of one write; `more` is that of its `*args`."""
+
+    def __init__(self, intakes: Sequence[Intake | None], more: Intake | None) -> None:
+        self._intakes = intakes
+        self._more = more
+        self.is_needed = any([*intakes, more])
+
+    def run(self, words: list[Any], is_typed: bool, level: int, may_replace: bool) -> None:
+        """Check the arguments. With `may_replace`, also complete them in `words`."""
+        is_exact = may_replace or level >= MACHINES_LEVEL
+        intakes = chain(self._intakes, repeat(self._more))
+        words[1:] = [
+            word if intake is None else intake.prepare(word, is_exact, is_typed, may_replace)
+            for word, intake in zip(words[1:], intakes, strict=False)
+        ]

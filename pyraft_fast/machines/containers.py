@@ -1,0 +1,83 @@
+"""A machine's `defaultdict` and `Counter` fields. Like a dict, they store each item by itself."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from pyraft_fast.machines.forms import Form
+from pyraft_fast.machines.state import StoredDict, Work
+
+
+class DefaultTable(StoredDict):
+    """A defaultdict. A read gets the default for a missing key too, but does not add it."""
+
+    def __init__(
+        self, title: str, work: Work, names: Form, form: Form, factory: Callable[[], Any]
+    ) -> None:
+        super().__init__(title, work, names, form)
+        self.default_factory = factory
+
+    def __getitem__(self, key: Any) -> Any:
+        if key in self:
+            return super().__getitem__(key)
+        value = self.default_factory()
+        if self.work.is_write:
+            self[key] = value
+        return value
+
+
+class CounterTable(StoredDict):
+    """A Counter. Its operators return ordinary counters."""
+
+    def __getitem__(self, key: Any) -> Any:
+        return super().__getitem__(key) if key in self else 0
+
+    def __delitem__(self, key: Any) -> None:
+        self.pop(key, None)
+
+    def update(self, other: Any = (), **more: Any) -> None:
+        """Add counts, or count the elements of an iterable."""
+        for key, count in _counts(other, more).items():
+            self[key] += count
+
+    def subtract(self, other: Any = (), **more: Any) -> None:
+        """The opposite of `update`."""
+        for key, count in _counts(other, more).items():
+            self[key] -= count
+
+    def copy(self) -> Counter[Any]:
+        """A Counter with the same items."""
+        return Counter(dict(self.items()))
+
+    def most_common(self, n: int | None = None) -> list[tuple[Any, int]]:
+        """Like `Counter.most_common`."""
+        return self.copy().most_common(n)
+
+    def total(self) -> int:
+        """The sum of all counts."""
+        return sum(self.values())
+
+    def elements(self) -> Iterator[Any]:
+        """Like `Counter.elements`."""
+        return self.copy().elements()
+
+    def __add__(self, other: Any) -> Counter[Any]:
+        return self.copy() + _counts(other, {})
+
+    def __sub__(self, other: Any) -> Counter[Any]:
+        return self.copy() - _counts(other, {})
+
+    def __and__(self, other: Any) -> Counter[Any]:
+        return self.copy() & _counts(other, {})
+
+    def __or__(self, other: Any) -> Counter[Any]:
+        return self.copy() | _counts(other, {})
+
+    def __pos__(self) -> Counter[Any]:
+        return +self.copy()
+
+
+def _counts(other: Any, more: dict[str, Any]) -> Counter[Any]:
+    return Counter(other.copy() if isinstance(other, StoredDict) else other, **more)

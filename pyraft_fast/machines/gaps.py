@@ -1,0 +1,116 @@
+"""Finds the fields that encoded data leave out, and that decoding would fill with a default.
+
+Such data have no fixed meaning. `{"cents": 500}` is in euros until a release changes the default of
+`currency`, and with `id: UUID = field(default_factory=uuid4)` it gets another id each time.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import operator
+from collections.abc import Iterable
+from functools import reduce
+from typing import Any, Final
+
+import msgspec
+
+from pyraft_fast.machines.codecs import SEQUENCES, Choice, Codec, Items, Map, Record, Row
+
+SHORT_MAP: Final = 0x80  # msgpack begins a map of up to 15 items with this plus their number
+
+
+class Gaps:
+    """The fields of one type that have a default, or with `is_generated`, a generated one."""
+
+    def __init__(self, codec: Codec, is_generated: bool) -> None:
+        self._codec = codec
+        parts = list(codec.walk(set()))
+        self._names: dict[Codec, set[str]] = {
+            part: {
+                slot.stored_name
+                for slot, _ in part.fields
+                if (slot.is_generated if is_generated else slot.has_default)
+            }
+            for part in parts
+            if isinstance(part, Record)
+        }
+        self._leading = {part for part in parts if any(map(self._names.get, part.walk(set())))}
+        self.first_byte = -1  # of stored values that certainly have no gaps
+        if isinstance(codec, Record) and self._leading.isdisjoint(codec.children()):
+            count = len(codec.fields) + len(codec.tag)
+            self.first_byte = SHORT_MAP + count if count < 16 else -1
+        self._decode: Any = None
+        with contextlib.suppress(TypeError):
+            self._decode = msgspec.msgpack.Decoder(self._required(codec, ())).decode
+
+    @property
+    def are_possible(self) -> bool:
+        """Whether the type has such fields at all."""
+        return bool(self._leading)
+
+    def in_stored(self, stored: bytes) -> bool:
+        """Whether a stored value lacks one of these fields."""
+        if self._decode is not None:
+            try:
+                self._decode(stored)
+                return False
+            except msgspec.ValidationError:
+                pass
+        return self._found(self._codec, msgspec.msgpack.decode(stored))
+
+    def in_data(self, data: Any) -> bool:
+        """The same for decoded data. Those of the wrong type are left to their validation."""
+        try:
+            return self._found(self._codec, data)
+        except msgspec.ValidationError:
+            return False
+
+    def _found(self, codec: Codec, data: Any) -> bool:
+        parts: Iterable[tuple[Codec, Any]] = ()
+        if isinstance(codec, Record):
+            data = codec.by_name(data)
+            if not self._names[codec] <= data.keys():
+                return True
+            parts = [(one, data[slot.stored_name]) for slot, one in codec.fields
+                     if one in self._leading and slot.stored_name in data]  # fmt: skip
+        elif isinstance(codec, Choice):
+            parts = [(codec.member(data), data)]
+        elif isinstance(codec, Map) and isinstance(data, dict):
+            parts = ((codec.item, one) for one in data.values())
+        elif isinstance(codec, Items) and isinstance(data, SEQUENCES):
+            parts = ((codec.item, one) for one in codec.elements(data))
+        elif isinstance(codec, Row) and isinstance(data, SEQUENCES):
+            parts = zip(codec.items, data, strict=False)
+        return any(one in self._leading and self._found(one, item) for one, item in parts)
+
+    def _required(self, codec: Codec, outer: tuple[Codec, ...]) -> Any:
+        """A type in which these fields are required, so that msgspec can search ten times faster.
+
+        Raises TypeError if there is no such type.
+        """
+        if isinstance(codec, Choice) and codec in self._leading:
+            members = [self._required(one, outer) for one in codec.members if one in self._leading]
+            return reduce(operator.or_, members) | None
+        if codec not in self._leading:
+            return Any
+        if isinstance(codec, Items):
+            return list[self._required(codec.item, outer)]  # type: ignore[misc]
+        if isinstance(codec, Map):
+            return dict[Any, self._required(codec.item, outer)]  # type: ignore[misc]
+        if not isinstance(codec, Record) or codec.is_array or codec in outer:
+            raise TypeError
+        fields = [
+            (slot, self._required(one, (*outer, codec)))
+            for slot, one in codec.fields
+            if one in self._leading or slot.stored_name in self._names[codec]
+        ]
+        return msgspec.defstruct(
+            "Required", [(slot.name, hint) for slot, hint in fields], gc=False,
+            rename={slot.name: slot.stored_name for slot, _ in fields},
+        )  # fmt: skip
+
+
+def gaps_of(codec: Codec, is_generated: bool) -> Gaps | None:
+    """The gaps that values of a type can have, or None if they are always complete."""
+    gaps = Gaps(codec, is_generated)
+    return gaps if gaps.are_possible else None

@@ -1,0 +1,122 @@
+"""What machines need to know about pydantic, which is imported only if a program uses it."""
+
+from __future__ import annotations
+
+import sys
+from datetime import date, datetime
+from enum import Enum
+from functools import partial
+from typing import Any, Final
+
+import msgspec
+
+BY_NAME_VERSION: Final = (2, 11)  # the first that can validate by field names in place of aliases
+# These classes only validate: their values have a standard type.
+STANDARD_TYPES: Final = {
+    "AwareDatetime": datetime, "NaiveDatetime": datetime, "PastDatetime": datetime,
+    "FutureDatetime": datetime, "PastDate": date, "FutureDate": date, "EmailStr": str,
+}  # fmt: skip
+
+
+def is_validated(cls: Any) -> bool:
+    """Whether `cls` is a pydantic model or a pydantic dataclass."""
+    return isinstance(cls, type) and hasattr(cls, "__pydantic_validator__")
+
+
+def is_model(cls: Any) -> bool:
+    """Whether `cls` is a subclass of `BaseModel`."""
+    return is_validated(cls) and hasattr(cls, "model_construct")
+
+
+def is_custom(cls: Any) -> bool:
+    """Whether `cls` is a type without fields that pydantic knows, such as `HttpUrl`."""
+    has_schema = isinstance(cls, type) and hasattr(cls, "__get_pydantic_core_schema__")
+    return has_schema and not is_validated(cls) and not issubclass(cls, Enum)
+
+
+def is_pydantic(thing: Any) -> bool:
+    """Whether pydantic defines a class, or the class of an object."""
+    cls = thing if isinstance(thing, type) else type(thing)
+    return cls.__module__.partition(".")[0] in ("pydantic", "pydantic_core")
+
+
+def standard_type(cls: Any) -> Any:
+    """The type of the values of `AwareDatetime` and its like, or None."""
+    return STANDARD_TYPES.get(cls.__name__) if is_custom(cls) and is_pydantic(cls) else None
+
+
+def adapter(hint: Any) -> Any:
+    """pydantic's validator and serializer for any type. Raises TypeError."""
+    import pydantic
+
+    try:
+        return pydantic.TypeAdapter(hint)
+    except pydantic.PydanticUserError as error:
+        raise TypeError(str(error).partition("\n")[0]) from None
+
+
+def fields_of(cls: Any) -> dict[str, Any]:
+    """pydantic's `FieldInfo` by field; empty for other classes. Raises NameError."""
+    if not is_model(cls):
+        return getattr(cls, "__pydantic_fields__", {})
+    cls.model_rebuild()  # it may refer to a class that was defined after it
+    return dict(cls.model_fields)
+
+
+def default_of(info: Any, fields: dict[str, Any]) -> Any:
+    """A new default value for a field, which may depend on the `fields` before it."""
+    if getattr(info, "default_factory_takes_validated_data", False):
+        return info.default_factory(fields)
+    return info.get_default(call_default_factory=True)
+
+
+def rebuild(cls: Any, infos: dict[str, Any], fields: dict[str, Any]) -> Any:
+    """A model with exactly these fields and the defaults of the others. No validator runs."""
+    for name, info in infos.items() if len(fields) < len(infos) else ():
+        if name not in fields:
+            fields[name] = default_of(info, fields)
+    fields = {name: fields[name] for name in infos}
+    if cls.model_config.get("use_enum_values"):
+        fields = {name: one.value if isinstance(one, Enum) else one for name, one in fields.items()}
+    made = object.__new__(cls)
+    assign = partial(object.__setattr__, made)
+    assign("__dict__", fields)
+    assign("__pydantic_fields_set__", set(fields))
+    assign("__pydantic_extra__", {} if cls.model_config.get("extra") == "allow" else None)
+    assign("__pydantic_private__", None)
+    return made
+
+
+def validated(validator: Any, data: Any) -> Any:
+    """The value that pydantic makes of a client's JSON. Raises msgspec's ValidationError."""
+    import pydantic_core
+
+    return called(validator.validate_json, pydantic_core.to_json(data))
+
+
+def check(cls: Any, fields: dict[str, Any]) -> None:
+    """Run the validators of a class on the values of its fields, which they may change."""
+    infos = fields_of(cls)  # pydantic does not validate a default, so neither do we
+    fields = {name: one for name, one in fields.items()
+              if name not in infos or one != infos[name].default or name == "root"}  # fmt: skip
+    version = tuple(map(int, sys.modules["pydantic"].VERSION.split(".")[:2]))
+    options = {"by_name": True, "by_alias": False} if version >= BY_NAME_VERSION else {}
+    if not options:
+        aliases = {name: info.alias for name, info in infos.items()}
+        fields = {aliases.get(name) or name: one for name, one in fields.items()}
+    data = fields["root"] if getattr(cls, "__pydantic_root_model__", False) else fields
+    called(partial(cls.__pydantic_validator__.validate_python, strict=False, **options), data)
+
+
+def called(validate: Any, data: Any) -> Any:
+    """Call a validator, and raise its error as one line, in msgspec's ValidationError."""
+    import pydantic_core
+
+    try:
+        return validate(data)
+    except pydantic_core.ValidationError as error:
+        found = [
+            ": ".join(filter(None, [".".join(map(str, one["loc"])), one["msg"]]))
+            for one in error.errors()[:3]
+        ]
+        raise msgspec.ValidationError("; ".join(found)) from None
