@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from pyraft_fast._routing import Route
-from pyraft_fast.errors import CommandError, Loading, NoAuth, OutOfMemory, RaftException
+from pyraft_fast.errors import HandlerError, Loading, NoAuth, OutOfMemory, RaftException
 from pyraft_fast.worker.table import unknown_command
 from pyraft_fast.worker.words import Words, arity_error
 
@@ -208,7 +208,9 @@ def _prepare(command: Any, words: Any) -> RaftException | None:
     except RaftException as error:
         return error
     except Exception as error:  # of the program's validator or default factory
-        return CommandError(f"{command.name} was not executed: {type(error).__name__}: {error}")
+        told = HandlerError(f"handler {command.name!r} failed: {type(error).__name__}: {error}")
+        told.__cause__ = error
+        return told
     return None
 
 
