@@ -15,6 +15,7 @@ import pytest
 
 from pyraft_fast import Machine, RaftNode, read, write
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
+from pyraft_fast.future import Future
 from pyraft_fast.worker.data.agreement import Agreement, Meaning, unpinned
 from pyraft_fast.worker.marks import marks_of
 from pyraft_fast.worker.waiting import Wait
@@ -148,14 +149,12 @@ def test_a_command_that_finds_nothing_lets_its_caller_wait(run: Bench) -> None:
 
 
 def test_a_program_gets_values(run: Bench) -> None:
-    class Answered:
-        def __init__(self, value: Any) -> None:
-            self.value = value
+    def submit(words: list[Any]) -> Future:
+        answered = Future(words)
+        answered.set(run(*words))
+        return answered
 
-        def get(self, timeout: float | None) -> Any:
-            return self.value
-
-    run.node.engine.submit = lambda words: Answered(run(*words))
+    run.node.engine.submit = submit
     orders = run.node.sync[Orders]
     assert orders.add("a", "pen", amount=3) is True
     order = orders.get("a")
