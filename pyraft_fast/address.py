@@ -6,6 +6,7 @@ a name does not exist yet, the next attempt picks up the change.
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import socket
 import struct
@@ -18,6 +19,7 @@ from pyraft_fast.limits import NID_BYTES_MAX
 TEMP_PREFIX = "__TEMP_"  # pyraft's name for a listed member whose id is not known yet
 ROUTES: Final = "/proc/net/route"
 ASK_ADDRESS: Final = 0x8915  # SIOCGIFADDR of Linux
+PORT_TRIES_MAX: Final = 100
 
 
 class Address(NamedTuple):
@@ -67,9 +69,40 @@ class GuessedAddress(str):
 
 
 def read_address(text: str) -> str:
-    """Read the address of this node as "host:port"; see `parse_address`."""
+    """Read the address of this node as "host:port"; see `parse_address`.
+
+    Port 0 stands for any free one, for tests.
+    """
+    if isinstance(text, str) and text.strip().endswith(":0"):
+        stem = text.strip().removesuffix("0")
+        text = f"{stem}{_reserve_ports(parse_address(f'{stem}1').host)}"
     address = str(parse_address(text))
     return GuessedAddress(address) if text.strip().startswith(":") else address
+
+
+def _reserve_ports(host: str) -> int:
+    """Find a free port whose successor is free too. Raises ConfigError."""
+    for _ in range(PORT_TRIES_MAX):
+        try:
+            port = _reserve_port(host, 0)
+        except OSError as error:
+            raise ConfigError(f"cannot find a free port on {host}: {error.strerror}") from None
+        with contextlib.suppress(OSError, OverflowError):
+            return _reserve_port(host, port + 1) - 1
+    raise ConfigError(f"cannot find two free ports in a row on {host}")
+
+
+def _reserve_port(host: str, port: int) -> int:
+    """Leave a port in TIME_WAIT: for a minute a node can bind it, but nobody gets it by chance."""
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    with socket.socket(family) as listener:
+        listener.bind((host, port))  # without SO_REUSEADDR, so it fails if the port is reserved
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listener.listen()
+        where = listener.getsockname()
+        with socket.create_connection(where[:2], 1.0):
+            listener.accept()[0].close()
+    return int(where[1])
 
 
 def own_host() -> str:

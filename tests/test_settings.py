@@ -65,7 +65,7 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
 }
 BAD: dict[str, list[str]] = {
     "nid": ["two words", ""],
-    "addr": ["nonsense", "127.0.0.1:0"],
+    "addr": ["nonsense", "127.0.0.1:65535"],
     "ensemble": ["a/127.0.0.1", ""],
     "expect": ["0", "33", "x"],
     "folder": [""],

@@ -62,7 +62,7 @@ def test_a_program_adds_flags_of_its_own(tmp_path: Path) -> None:
     [
         [],
         ["-a", "nonsense"],
-        ["-a", "127.0.0.1:0"],
+        ["-a", "127.0.0.1:65535"],
         ["-a", "127.0.0.1:5010", "-loglevel", "loud"],
         ["-a", "127.0.0.1:5010", "-e", "a/127.0.0.1"],
         ["-a", "127.0.0.1:5010", "-i", "two words"],
