@@ -26,6 +26,7 @@ from pyraft_fast.serving.clients.watching import Watching
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.process.exposed import refuse_stranger
 from pyraft_fast.serving.process.grouping import Grouping
+from pyraft_fast.serving.process.outage import Outage
 from pyraft_fast.serving.process.stopping import Stopping, refusal
 from pyraft_fast.serving.replica.readiness import Readiness
 from pyraft_fast.serving.replica.roles import REMOVED
@@ -75,6 +76,7 @@ class Service:
         changes.share = self._share
         self.switching = SentinelEvents(channels, host.nid, settings.sentinel_name)
         self._is_removed = False
+        self._outage = Outage(host, settings)
         self.status: dict[str, Any] = {}
         self.born = time.monotonic()
         self.stopped = Future(("stop",))
@@ -127,6 +129,11 @@ class Service:
             self._removal_changed()
         self.switching.role_changed(self.shard.role)
         self.readiness.changed()
+        self._look_for_outage()
+
+    def _look_for_outage(self) -> None:
+        if not (self._is_removed or self.shard.is_stopping):
+            self._outage.look(self.shard.role.serving, self.loop.time())
 
     def _removal_changed(self) -> None:
         """The node has left the cluster, or is back. Once it is out, nothing is worth waiting for.
@@ -208,6 +215,7 @@ class Service:
         if self.shard.consensus is not None:
             self.shard.ask_status(self._status_received)
         self.shard.second_passed()
+        self._look_for_outage()
         self.front.second_passed(self.settings.idle_seconds_max)
         self.door.save()
         if self.ports is not None:

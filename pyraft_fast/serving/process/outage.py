@@ -1,0 +1,39 @@
+"""Warns when a node has lost its majority. An ordinary election is too short for that."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pyraft_fast.serving.host import Host
+from pyraft_fast.settings import Settings
+
+ELECTIONS: Final = 3  # timeouts without a leader before we warn
+REPEAT_SECONDS: Final = 60.0
+
+
+class Outage:
+    """Tracks how long a node that once had a leader has been without one. Loop thread only."""
+
+    def __init__(self, host: Host, settings: Settings) -> None:
+        self._host = host
+        self._patience_seconds = ELECTIONS * settings.election_ms[1] / 1000
+        self._has_served = False
+        self._since: float | None = None
+        self._warned_at: float | None = None
+
+    def look(self, is_serving: bool, now: float) -> None:
+        """Call this when the role changes, and every second."""
+        if is_serving:
+            if self._since is not None and self._warned_at is not None:
+                self._host.log_info(f"the majority is back after {now - self._since:.0f} s")
+            self._has_served, self._since, self._warned_at = True, None, None
+        elif self._since is None:
+            self._since = now if self._has_served else None
+        elif now - self._since >= self._patience_seconds and (
+            self._warned_at is None or now - self._warned_at >= REPEAT_SECONDS
+        ):
+            self._warned_at = now
+            self._host.log_warn(
+                f"no leader for {now - self._since:.0f} s: this node cannot reach a majority, and "
+                "refuses reads and writes until it can; check the other nodes and the network"
+            )
