@@ -317,6 +317,8 @@ def test_a_start_that_fails_leaves_nothing(
     with pytest.raises(FileNotFoundError):
         start_child(listener.fileno(), lock)
     monkeypatch.setattr(sys, "executable", "")
+    monkeypatch.setattr(sys, "prefix", "/nowhere")
+    monkeypatch.setattr(sys, "base_prefix", "/nowhere")
     with pytest.raises(StartError, match="interpreter"):
         start_child(listener.fileno(), lock)
     assert descriptors() == before

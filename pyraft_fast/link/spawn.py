@@ -27,6 +27,7 @@ from pyraft_fast._slot import Slot
 from pyraft_fast.errors import ConfigError, StartError
 from pyraft_fast.limits import MIB, RING_BYTES
 from pyraft_fast.link import boot
+from pyraft_fast.link.native import popen
 from pyraft_fast.link.ring import Reader, Ring, make_bell
 
 CONSENSUS_MODULE: Final = "pyraft_fast.consensus"
@@ -142,8 +143,6 @@ def start_child(
     Tests may run another `module`. Raises StartError if the interpreter's path is unknown, and
     OSError if the system refuses.
     """
-    if not sys.executable:
-        raise StartError("the path of the Python interpreter is unknown (sys.executable is empty)")
     with contextlib.ExitStack() as undo:
         pipe, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
         undo.callback(pipe.close)
@@ -167,10 +166,10 @@ def start_child(
 
 
 def _execute(module: str, fds: Sequence[int]) -> subprocess.Popen[bytes]:
-    command = [sys.executable, *interpreter_flags(), os.path.abspath(boot.__file__), module]
+    command = [interpreter(), *interpreter_flags(), os.path.abspath(boot.__file__), module]
     for option, fd in zip(OPTIONS, fds, strict=True):
         command += [option, str(fd)]
-    return subprocess.Popen(
+    return popen()(
         command,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,  # the user's program may write data there
@@ -197,6 +196,22 @@ def _above_stdio(fd: int, lent: contextlib.ExitStack) -> int:
     copy = fcntl.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, 3)
     lent.callback(os.close, copy)
     return copy
+
+
+def interpreter() -> str:
+    """The path of this Python. Where it is embedded, as in uWSGI, `sys.executable` is the host.
+
+    Raises StartError if there is none.
+    """
+    if "python" in os.path.basename(sys.executable or "").lower():
+        return sys.executable
+    name = f"python{sys.version_info.major}.{sys.version_info.minor}"
+    for prefix in (sys.prefix, sys.base_prefix):
+        if os.access(path := os.path.join(prefix, "bin", name), os.X_OK):
+            return path
+    if not sys.executable:
+        raise StartError(f"cannot find the Python interpreter; set sys.executable to {name}'s path")
+    return sys.executable  # it may just have another name
 
 
 def interpreter_flags() -> list[str]:

@@ -21,6 +21,7 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
+from pyraft_fast.link.native import start_apart
 from pyraft_fast.machines.answer import Answer
 from pyraft_fast.machines.calls import Calls
 from pyraft_fast.tasks.lease import Lease
@@ -177,16 +178,20 @@ class Keeper:
     def _make_loop(self) -> asyncio.AbstractEventLoop:
         """Start an event loop for the coroutines of a program that has none."""
         if self._own_loop is None:
-            loop = self._own_loop = asyncio.new_event_loop()
-
-            def run() -> None:
-                asyncio.set_event_loop(loop)
-                loop.run_forever()
-                loop.close()
-
-            name = f"pyraft-tasks-loop-{self._node.nid}"
-            threading.Thread(target=run, name=name, daemon=True).start()
+            self._own_loop = start_apart(self._start_loop)
         return self._own_loop
+
+    def _start_loop(self) -> asyncio.AbstractEventLoop:
+        loop = asyncio.new_event_loop()
+
+        def run() -> None:
+            asyncio.set_event_loop(loop)
+            loop.run_forever()
+            loop.close()
+
+        name = f"pyraft-tasks-loop-{self._node.nid}"
+        threading.Thread(target=run, name=name, daemon=True).start()
+        return loop
 
     def _keep(self, token: int, asked: float, term: int, runs: Sequence[Run]) -> float:
         """Renew the lease while tasks may run. Returns when its last renewal was requested."""

@@ -1,0 +1,143 @@
+"""Threads and child processes of the operating system, also where gevent has replaced them.
+
+Under gevent, most of a node's threads can be greenlets. Event loops cannot: one would stall all
+other greenlets, and make asyncio believe that they run inside it. So each loop gets a real thread.
+gevent's locks work between threads, but its way to fork works only in the main one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import importlib.util
+import os
+import subprocess
+import sys
+import threading
+from collections.abc import Callable
+from functools import cache
+from typing import Any, Final, TypeVar
+
+from pyraft_fast.errors import StartError
+
+T = TypeVar("T")
+HUB_SECONDS: Final = 0.05  # between two turns of a real thread's own greenlets
+
+_ours: Final[set[int]] = set()  # the ids of our real threads under gevent
+
+
+def _monkey() -> Any:
+    """gevent's patcher, if it has turned threads into greenlets."""
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey if monkey is not None and monkey.is_module_patched("threading") else None
+
+
+def check_host() -> None:
+    """Raise StartError if a node cannot run in this process."""
+    patcher, uwsgi = sys.modules.get("eventlet.patcher"), sys.modules.get("uwsgi")
+    if getattr(sys, "frozen", False):
+        raise StartError(
+            "a node needs a Python interpreter for its consensus process, and a frozen program has "
+            "none; run the node with Python, and use pyraft_fast.client.Client here"
+        )
+    if patcher is not None and patcher.is_monkey_patched("thread"):
+        raise StartError("a node cannot run under eventlet; use gevent or real threads")
+    if uwsgi is not None and hasattr(uwsgi, "worker_id") and not uwsgi.worker_id():
+        raise StartError(
+            "a node cannot start before uWSGI has forked its workers; add --lazy-apps, and "
+            "--enable-threads if uWSGI is older than 2.0.27"
+        )
+
+
+def start_thread(function: Callable[[], object], name: str) -> None:
+    """Start a real daemon thread."""
+    monkey = _monkey()
+    if monkey is None:
+        threading.Thread(target=function, name=name, daemon=True).start()
+        return
+    _bypass_gevent()
+    start, get_ident = monkey.get_original("_thread", ["start_new_thread", "get_ident"])
+    is_running = True
+
+    def run() -> None:
+        nonlocal is_running
+        _ours.add(get_ident())
+        _keep_hub(lambda: True)
+        try:
+            function()
+        finally:
+            sys.modules["gevent"].get_hub().destroy(destroy_loop=True)
+            _ours.discard(get_ident())
+            is_running = False
+
+    _keep_hub(lambda: is_running)
+    start(run, ())
+
+
+def _keep_hub(is_needed: Callable[[], bool]) -> None:
+    """Give this thread's hub a timer. Without any, it takes waiting for a thread for a deadlock."""
+    timer = sys.modules["gevent"].get_hub().loop.timer(HUB_SECONDS, HUB_SECONDS)
+    timer.start(lambda: is_needed() or timer.close())
+
+
+def start_apart(start: Callable[[], T]) -> T:
+    """Call a function that makes an event loop of asyncio's and starts a thread for it.
+
+    Under gevent, both the loop and the greenlet belong to the real thread that has made them.
+    """
+    if _monkey() is None:
+        return start()
+    started: concurrent.futures.Future[T] = concurrent.futures.Future()
+
+    def run() -> None:
+        before = set(threading.enumerate())
+        try:
+            result = start()
+        except BaseException as error:
+            started.set_exception(error)
+            return
+        threads = [
+            one for one in {*threading.enumerate()} - before if one.name.startswith("pyraft")
+        ]
+        started.set_result(result)
+        for thread in threads:
+            thread.join()
+
+    start_thread(run, "")
+    return started.result()
+
+
+def run_greenlets(loop: asyncio.AbstractEventLoop) -> None:
+    """Under gevent, make a loop give way now and then to the "threads" that it has started."""
+    if _monkey() is not None:
+
+        def turn() -> None:
+            sys.modules["gevent"].idle()
+            loop.call_later(HUB_SECONDS, turn)
+
+        loop.call_soon(turn)
+
+
+@cache
+def _bypass_gevent() -> None:
+    """Give our real threads the real `os.fork` and `os.close`. Other threads keep gevent's."""
+    monkey = _monkey()
+    get_ident = monkey.get_original("_thread", "get_ident")
+
+    def bypass(name: str) -> None:
+        real, patched = monkey.get_original("os", name), getattr(os, name)
+        setattr(os, name, lambda *given: (real if get_ident() in _ours else patched)(*given))
+
+    bypass("fork")
+    bypass("close")
+
+
+def popen() -> type[subprocess.Popen[bytes]]:
+    """The standard library's `Popen`."""
+    spec = subprocess.__spec__
+    if _monkey() is None or spec is None or spec.loader is None:
+        return subprocess.Popen
+    unpatched = importlib.util.module_from_spec(spec)  # gevent has emptied what the real one uses
+    spec.loader.exec_module(unpatched)
+    unpatched.TimeoutExpired = subprocess.TimeoutExpired  # type: ignore[attr-defined]
+    return unpatched.Popen  # type: ignore[no-any-return]
