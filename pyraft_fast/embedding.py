@@ -112,7 +112,9 @@ class Embedded(Life):
     def _finish(self) -> None:
         """Stop the node, which may still be starting."""
         while self._with_block.starting is not None and not self._with_block.starting.done():
-            if self.engine.running:  # start() would overlook an earlier shutdown()
+            if (
+                self.engine.running or self.engine.remote
+            ):  # start() would overlook an earlier shutdown()
                 self.shutdown()
             with contextlib.suppress(Exception):
                 self._with_block.starting.get(LOOK_SECONDS)
@@ -131,6 +133,7 @@ class Embedded(Life):
     @contextlib.asynccontextmanager
     async def lifespan(self, _app: object) -> AsyncIterator[None]:
         """Run the node with a web application: `FastAPI(lifespan=node.lifespan)`."""
+        self.is_shared = True
         async with self:
             yield
 

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import logging
 import threading
 import time
@@ -12,8 +13,11 @@ from typing import TYPE_CHECKING, Final
 
 from pyraft_fast.address import parse_address
 from pyraft_fast.errors import NoAnswer, RaftException, StartError
+from pyraft_fast.link.native import check_host, start_apart
+from pyraft_fast.machines.commands import Machines
 from pyraft_fast.machines.feed import Feed
 from pyraft_fast.machines.purity.handlers import HandlerReview
+from pyraft_fast.relay.sharing import Sharing
 from pyraft_fast.serving.process import forks, startup
 from pyraft_fast.serving.process.ending import Ending
 from pyraft_fast.serving.process.engine import Engine
@@ -35,12 +39,28 @@ READY_AGAIN_SECONDS: Final = 0.05  # interval between readiness checks
 READY_SAID_SECONDS: Final = (5.0, 30.0)
 
 
+@dataclasses.dataclass(slots=True)
+class _Run:
+    """What belongs to one run of a node. It is one object because nodes need few attributes."""
+
+    sharing: Sharing | None = None
+    has_started: threading.Event = dataclasses.field(default_factory=threading.Event)  # or failed
+    with_program: Ending | None = None  # stops the node when the program exits
+    ending: threading.Thread | None = None
+    is_for_all: bool = False  # the other processes of this server must not take the node over
+
+
 class Life(DataView):
     """The methods of a node that start and stop it."""
+
+    is_shared = False
+    """Whether the processes of one web server share this node. Set it before `start`."""
 
     nid: str
     worker_map: dict[int, Worker]
     engine: Engine
+    machines: Machines
+    data_lock: threading.RLock
     settings: Settings
     _feed: Feed  # publishes changes to machines
     _keeper: Keeper  # runs the leader tasks
@@ -55,8 +75,7 @@ class Life(DataView):
         )  # a signal handler may interrupt the thread that holds it
         self._stopped = threading.Event()
         self._stopped.set()
-        self._ending: threading.Thread | None = None
-        self._with_program: Ending | None = None  # stops the node when the program exits
+        self._this_run = _Run()
         self._web: Web | None = None
         self._review = HandlerReview(self.log_warn)
 
@@ -64,6 +83,16 @@ class Life(DataView):
     def state(self) -> str:
         """`l` leader, `f` follower (or learner), `c` candidate (or not yet a member)."""
         return LETTERS.get(self.engine.role, "c")
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether this node leads, as far as it knows. For work, use a leader task instead."""
+        return self.state == "l"
+
+    @property
+    def leader(self) -> str | None:
+        """The id of the leader, or None if this node knows of none."""
+        return self.engine.leader or None
 
     @property
     def term(self) -> int:
@@ -101,24 +130,42 @@ class Life(DataView):
         """Start serving, and return when clients can connect. Does nothing if already running.
 
         The node runs until it is told to stop or the program exits, and then shuts down cleanly.
+        If it `is_shared`, and another process of this server has started it, we use that one.
         Raises StartError (port in use, folder locked, unusable files) and ConfigError.
         """
         if self.shutdown_flag:
             self._stopped.wait()  # the previous shutdown is still in progress
-        if self.engine.running:
+        if self.engine.running or self.engine.remote is not None:
             return
+        check_host()
         for offset, worker in self.worker_map.items():
             self._review.watch(offset, worker)
+        run = self._this_run = _Run(Sharing(self, self._serve) if self.is_shared else None)
         self.shutdown_event.clear()
         self._stopped.clear()
         self._exit.begin()
+        try:
+            if run.sharing is None or run.sharing.enter():
+                self._serve()
+        except BaseException:
+            if run.sharing is not None:
+                run.sharing.close(None)
+            self._stopped.set()  # or join() would wait forever
+            raise
+        finally:
+            run.has_started.set()
+        if not self.shutdown_flag:
+            run.with_program = Ending(self.nid, self._stopped, self.shutdown)
+            run.with_program.start()
+
+    def _serve(self) -> None:
+        """Run the node in this process."""
         self.store.clear()
         try:
             self._start_web()
             self.engine.start()
         except BaseException:
             self._stop_web()
-            self._stopped.set()  # or join() would wait forever
             raise
         if self.shutdown_flag:  # shutdown() came before there was anything to stop
             self.engine.stop()
@@ -132,8 +179,6 @@ class Life(DataView):
             self.shutdown()
             raise StartError(f"worker at offset {offset} cannot listen: {error}") from None
         self._keeper.start()
-        self._with_program = Ending(self.nid, self._stopped, self.shutdown)
-        self._with_program.start()
 
     def _start_web(self) -> None:
         """Serve `--http`. This comes first, so that probes can see that the node is starting."""
@@ -143,9 +188,14 @@ class Life(DataView):
 
         host, port = parse_address(self.settings.http)
         listener = startup.listen(host, port, HTTP_BACKLOG, "for --http", "--http")
-        self._web = Web(self.engine, listener)
-        forks.watch(self._web)
-        self._web.start()
+
+        def start() -> Web:
+            web = Web(self.engine, listener)
+            forks.watch(web)
+            web.start()
+            return web
+
+        self._web = start_apart(start)
         to_whom = ", for everyone who may call INFO" if self._web.is_public else ""
         self.log_info(f"status page at http://{self.settings.http}/{to_whom}")
 
@@ -185,14 +235,25 @@ class Life(DataView):
             if self.shutdown_flag:
                 return
             self.shutdown_event.set()
+        # The serving thread gets here after a failure, or for the SHUTDOWN command.
+        self._this_run.is_for_all = self.engine.in_loop()
         ending = threading.Thread(target=self._shut_down, name=f"pyraft-shutdown-{self.nid}")
         ending.start()
-        self._ending = ending
+        self._this_run.ending = ending
 
     def _shut_down(self) -> None:
         self.log_info("stopping")
+        run = self._this_run
+        sharing = run.sharing
         try:
+            if sharing is not None:
+                if not run.has_started.is_set():
+                    self.engine.stop()  # it may have a long way to go
+                    run.has_started.wait()
+                sharing.stop_takeover()
             self._keeper.stop()
+            if sharing is not None:
+                sharing.withdraw()
             extra = [worker for offset, worker in self.worker_map.items() if offset]
             for worker in extra:
                 worker.shutdown()
@@ -201,11 +262,13 @@ class Life(DataView):
                 worker.join(JOIN_SECONDS)
         finally:
             self._stop_web()
+            if sharing is not None:
+                sharing.close((self._exit.status, self._exit.reason) if run.is_for_all else None)
             self._feed.end()
             self.log_info("stopped")
             self._stopped.set()
-            if self._with_program is not None:
-                self._with_program.join()
+            if run.with_program is not None:
+                run.with_program.join()
 
     def join(self, timeout: float | None = None) -> bool:
         """Wait until the node has stopped. Returns False if `timeout` seconds pass first.
@@ -215,7 +278,7 @@ class Life(DataView):
         """
         if not wait_for_end(self._stopped, self.shutdown, timeout):
             return False
-        ending = self._ending
+        ending = self._this_run.ending
         if ending is not None and ending is not threading.current_thread():
             ending.join()  # returns at once, and leaves none of our threads behind
         return True

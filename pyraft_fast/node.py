@@ -17,6 +17,8 @@ from itertools import takewhile
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from pyraft_fast.address import parse_address
+from pyraft_fast.client.retrying import Retrier, Retrying
+from pyraft_fast.client.rules import TIMEOUT_SECONDS
 from pyraft_fast.embedding import Embedded
 from pyraft_fast.errors import ConfigError, RaftException, StartError, own
 from pyraft_fast.future import Future
@@ -87,7 +89,8 @@ class RaftNode(Embedded):
         self.engine = Engine(self, self.settings)
         self.machines.add(*settings.machines)
         self._feed = self.machines.feed
-        self._feed.cluster = lambda: self.engine.members.cluster
+        self._feed.cluster = lambda: self.engine.cluster()
+        self._retrier = Retrier(self)
         self._keeper = Keeper(self, self.engine.submit, settings.leader_tasks)
         if self._keeper:
             self.machines.add(Lease)
@@ -165,13 +168,30 @@ class RaftNode(Embedded):
     def __getitem__(self, machine: type[M]) -> type[M]:
         """The commands of a machine: `await node[Orders].add("a", "pen", 3)`."""
         self.machines.find(machine)
-        ask = self.machines.pinning(self.engine.submit)
-        return Calls(machine, ask)  # type: ignore[return-value]
+        return Calls(machine, self._ask)  # type: ignore[return-value]
 
     @property
     def sync(self) -> Waiting:
         """Blocking calls to machines: `node.sync[Orders].add("a", "pen", 3)`."""
-        return Waiting(self.machines.find, self.machines.pinning(self.engine.submit))
+        return Waiting(self._find, self._ask)
+
+    def retrying(self, timeout: float = TIMEOUT_SECONDS) -> Retrying:
+        """Calls that outlast a failover: `await node.retrying(5)[Orders].add("a", "pen", 3)`.
+
+        They are retried for `timeout` seconds, as a client's are, and a write takes effect once.
+        """
+        return Retrying(self._find, self._ask_retrying, timeout)
+
+    # Routes hold on to these three, and a test cluster may replace what they use later.
+
+    def _find(self, machine: type[Machine]) -> Machine:
+        return self.machines.find(machine)
+
+    def _ask(self, words: list[Any]) -> Future:
+        return self.machines.pinning(self.engine.submit)(words)
+
+    def _ask_retrying(self, timeout: float, words: list[Any]) -> Future:
+        return self._retrier.ask(timeout, words)
 
     def changes(
         self, machine: type[Machine], since: Position | str | None = None, *, lazy: bool = False
@@ -181,7 +201,7 @@ class RaftNode(Embedded):
         The first change holds the whole state, unless the node still has all changes after `since`.
         With `lazy`, the dicts of that state are read-only mappings that decode items on access.
         """
-        if not self.engine.running:
+        if not self.engine.running and self.engine.remote is None:
             self._feed.keep()
         position = None if since is None else read_position(since)
         return Changes(self.machines, machine, self.engine.read, position, lazy)
@@ -292,7 +312,7 @@ class RaftNode(Embedded):
         Returns False if the node already has files, which it then keeps using. Raises StorageError
         if the snapshot cannot be read.
         """
-        if self.engine.running:
+        if self.engine.running or self.engine.remote is not None:
             raise StartError("load() must be called before start()")
         self.settings.load = import_snapshot(filename, self.settings)
         if not self.settings.load:

@@ -49,14 +49,17 @@ LAW: dict[str, set[str]] = {
     | CODECS,
     "machines": GROUND | {"future", "protocol", "worker", "_digest", "_elements", "_entry"},
     "ready": {"errors", "machines"},  # as any program could write them
-    "tasks": {"errors", "future", "machines"},
     "client": GROUND | {"future", "machines", "protocol", "_resp", "_routing"},
+    "tasks": {"errors", "future", "link", "machines"},
     "peer": {"address"},
     "web": {"address", "future", "errors", "limits", "version"},  # asks its node for facts
-    "life": {"address", "errors", "machines", "serving", "settings", "tasks", "web", "worker"},
+    "relay": GROUND
+    | {"client", "future", "link", "machines", "protocol", "serving", "storage", "worker"}
+    | {"_entry", "_resp"},
+    "life": GROUND | {"link", "machines", "relay", "serving", "tasks", "web", "worker"},
     "embedding": {"future", "life", "serving"},
     "node": GROUND
-    | {"future", "embedding", "log", "machines", "peer", "serving", "tasks", "worker"},
+    | {"client", "future", "embedding", "log", "machines", "peer", "serving", "tasks", "worker"},
     "raft": GROUND | {"common", "machines", "node", "storage", "worker"},
     "log": GROUND | {"future", "storage", "_entry"},
     "resp": {"protocol"},

@@ -18,13 +18,14 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from pyraft_fast.address import Address
 from pyraft_fast.errors import CommandError, RaftException, StartError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.limits import CALLS_MAX
 from pyraft_fast.link.loop import new_loop
+from pyraft_fast.link.native import run_greenlets, start_thread
 from pyraft_fast.security.files import check_files
 from pyraft_fast.serving.callbacks import Callbacks
 from pyraft_fast.serving.clients.calls import Call, too_many_calls
@@ -56,6 +57,17 @@ SpawnMaker = Callable[[Settings, socket.socket, int], Spawn]
 CHILD_STOP_SHARE: Final = 0.75  # of the stop timeout, for handing over leadership
 
 
+class Remote(Protocol):
+    """The node in another process of this server; see `relay`. Its methods are the engine's."""
+
+    status: dict[str, Any]  # some of its facts
+
+    def submit(self, words: Sequence[Any], offset: int) -> Future: ...
+    def catch_up(self) -> Future: ...
+    def read(self, name: str, function: Callable[[], Any]) -> Look: ...
+    def cluster(self) -> int: ...
+
+
 class Engine:
     """Starts and stops a node, and runs in-process commands. Safe to use from any thread.
 
@@ -69,13 +81,12 @@ class Engine:
         spawn: SpawnMaker = child.spawner,
     ) -> None:
         self._host = host
-        host.store.databases.users.ask_for(settings.password)  # before any port opens
-        self.settings = settings
-        self.port = settings.port
-        self.where = Address(settings.bind_host, settings.port)  # an IP while it runs
+        self.configure(settings)
+        self.remote: Callable[[], Remote | None] | None = None  # set while calls go elsewhere
+        self.lock: Callable[[], int] | None = None  # set if the folder is already locked for us
         self._spawn = spawn
         self._lock = threading.Lock()
-        self._thread: threading.Thread | None = None
+        self._is_started = False
         self._ident = 0  # of that thread, while it runs
         self._loop: asyncio.AbstractEventLoop | None = None
         self.on_event: Callable[[], None] | None = None  # called when the role may have changed
@@ -88,29 +99,62 @@ class Engine:
         self._ended = threading.Event()
         self._ended.set()
 
+    def configure(self, settings: Settings) -> None:
+        """Use these settings from the next start on."""
+        self._host.store.databases.users.ask_for(settings.password)  # before any port opens
+        self.settings = settings
+        self.port = settings.port
+        self.where = Address(settings.bind_host, settings.port)  # an IP while it runs
+
+    def _elsewhere(self) -> Remote | None:
+        """Where calls go, unless they go to this process."""
+        remote = self.remote
+        return None if remote is None or self.in_loop() else remote()
+
+    def _reported(self) -> dict[str, Any] | None:
+        """The facts about the node, if it is in another process."""
+        remote = None if self._loop is not None and self.running else self._elsewhere()
+        return None if remote is None else remote.status
+
     # Status
 
     @property
     def role(self) -> str:
         """leader, follower, candidate, learner, joining or removed."""
+        if (facts := self._reported()) is not None:
+            return str(facts.get("role", NO_ROLE.role))
         service = self._service
         return service.shard.role.role if service is not None else NO_ROLE.role
 
     @property
+    def leader(self) -> str:
+        """The leader's id, or "" if none is known."""
+        if (facts := self._reported()) is not None:
+            return str(facts.get("leader_nid", ""))
+        service = self._service
+        return service.shard.role.leader_nid if service is not None else ""
+
+    @property
     def term(self) -> int:
         """The current term, as consensus last said."""
+        if (facts := self._reported()) is not None:
+            return int(facts.get("term", 0))
         service = self._service
         return service.shard.role.term if service is not None else 0
 
     @property
     def applied_index(self) -> int:
         """Index of the last applied log entry."""
+        if (facts := self._reported()) is not None:
+            return int(facts.get("index", 0))
         service = self._service
         return service.shard.applier.index if service is not None else 0
 
     @property
     def snapshot_index(self) -> int:
         """Index of the newest snapshot (0: none)."""
+        if (facts := self._reported()) is not None:
+            return int(facts.get("snapshot_index", 0))
         service = self._service
         return service.shard.saving.index if service is not None else 0
 
@@ -119,6 +163,11 @@ class Engine:
         """The membership as of the last applied entry."""
         service = self._service
         return service.shard.applier.members if service is not None else NOBODY
+
+    def cluster(self) -> int:
+        """The id of the cluster that the change feed belongs to, or 0 if that is not known yet."""
+        remote = self._elsewhere()
+        return self.members.cluster if remote is None else remote.cluster()
 
     @property
     def random(self) -> Dice:
@@ -144,6 +193,8 @@ class Engine:
 
     def facts(self) -> dict[str, Any]:
         """The facts for INFO; see `worker.admin.info`."""
+        if (reported := self._reported()) is not None:
+            return {**facts.gather(self._host, self.settings, None), **reported}
         return facts.gather(self._host, self.settings, self._service)
 
     def observe(self) -> Future:
@@ -188,7 +239,7 @@ class Engine:
         Raises StartError when the folder or a port cannot be had, or when recovery fails.
         """
         with self._lock:
-            if self._thread is not None:
+            if self._is_started:
                 return
             try:
                 self._acquire_resources()
@@ -210,7 +261,7 @@ class Engine:
     def _acquire_resources(self) -> None:
         settings = self.settings
         startup.make_folder(settings.folder)
-        self._lock_fd = lock_folder(settings.folder, settings.nid)
+        self._lock_fd = self.lock() if self.lock else lock_folder(settings.folder, settings.nid)
         startup.clean_folder(settings.folder, settings.nid)
         settings.load = settings.load or restored(settings.folder, settings.nid)
         refuse_diverged(settings.folder, settings.nid)
@@ -250,18 +301,13 @@ class Engine:
         self._ended.clear()
         self._callbacks.start()
         loop.call_soon(self._service.start, client_listener, secured)
-        self._thread = threading.Thread(
-            target=self._run,
-            args=(loop, self._service),
-            name=f"pyraft-serving-{self.settings.nid}",
-            daemon=True,
-        )
-        self._thread.start()
+        self._is_started = True
+        start_thread(partial(self._run, loop, self._service), f"pyraft-serving-{self.settings.nid}")
 
     def _undo_start(self) -> None:
         """Release whatever a failed start has acquired."""
         self._callbacks.stop(0)
-        self._thread = None
+        self._is_started = False
         self._ended.set()
         self._release_resources()
         if self._loop is not None:
@@ -271,6 +317,7 @@ class Engine:
         # A write to a closed socket must not kill a program that has restored SIGPIPE's default.
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGPIPE})
         asyncio.set_event_loop(loop)
+        run_greenlets(loop)
         self._ident = threading.get_ident()
         try:
             while not service.stopped.done():
@@ -298,8 +345,8 @@ class Engine:
 
         In the serving thread it only starts the shutdown.
         """
-        loop, service, thread = self._loop, self._service, self._thread
-        if thread is None or loop is None or service is None:
+        loop, service = self._loop, self._service
+        if not self._is_started or loop is None or service is None:
             return
         with contextlib.suppress(RuntimeError):  # the loop is closed already
             loop.call_soon_threadsafe(service.stop, timeout * CHILD_STOP_SHARE)
@@ -308,12 +355,12 @@ class Engine:
         while not self._ended.wait(timeout) and service.shard.writes_last:
             pass
         with self._lock:
-            if self._thread is not thread:
+            if not self._is_started or self._service is not service:
                 return
             if not self._ended.is_set():
                 logger.error("the serving thread did not stop within %s s", timeout)
             self._release_resources()
-            self._thread = None
+            self._is_started = False
         self._callbacks.tell("on_shutdown")
         self._callbacks.stop(timeout)
 
@@ -332,6 +379,8 @@ class Engine:
     def forked(self) -> None:
         """In a forked child: release the copies of the node's descriptors."""
         self._loop = None
+        if not self.in_loop():
+            self._ident = 0  # a new thread may get the same id
         self._release_resources()
         if self._service is not None:
             self._service.front.release_sockets()
@@ -343,10 +392,17 @@ class Engine:
 
         Both the words and the reply are copied. Handlers of reads and writes cannot submit writes.
         """
-        future = Future(words, offset)
         if not isinstance(words, Iterable) or isinstance(words, (str, bytes)):
+            future = Future(words, offset)
             future.set(CommandError(f"a command is a list of words, not {words!r:.200}"))
             return future
+        if self.remote is not None and (remote := self._elsewhere()) is not None:
+            return remote.submit([*words], offset)
+        return self.submit_here(words, offset)
+
+    def submit_here(self, words: Sequence[Any], offset: int) -> Future:
+        """`submit` in this process, even if `remote` is set."""
+        future = Future(words, offset)
         try:
             call = Call(copied([*words]), offset, future)
         except Exception as error:
@@ -433,11 +489,19 @@ class Engine:
             with contextlib.suppress(RuntimeError):  # the loop has just closed
                 loop.call_soon_threadsafe(action, service)
                 return future
-        future.set(TryAgain("the node is not running; nothing was done"))
+        if self._elsewhere() is None:
+            future.set(TryAgain("the node is not running; nothing was done"))
+        else:
+            future.set(TryAgain("the node is in another process; use a RAFT command instead"))
         return future
 
     def catch_up(self) -> Future:
         """Completes when this node serves and has every acknowledged write, or with an error."""
+        remote = self._elsewhere()
+        return self.catch_up_here() if remote is None else remote.catch_up()
+
+    def catch_up_here(self) -> Future:
+        """`catch_up` in this process, even if `remote` is set."""
         future = Future(("catch up",))
 
         def has_read(service: Service, reading: Future) -> None:
@@ -455,6 +519,11 @@ class Engine:
 
     def read(self, name: str, function: Callable[[], Any]) -> Look:
         """Run a function of this program as a read; see `machines.following`."""
+        remote = self._elsewhere()
+        return self.read_here(name, function) if remote is None else remote.read(name, function)
+
+    def read_here(self, name: str, function: Callable[[], Any]) -> Look:
+        """`read` in this process, even if `remote` is set."""
         look = Look(name)
 
         def begin(service: Service) -> None:

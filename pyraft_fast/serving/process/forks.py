@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import weakref
+from collections.abc import Iterable
 from typing import Final, Protocol
 
 
@@ -24,6 +25,13 @@ _RUNNING: Final[weakref.WeakSet[Forked]] = weakref.WeakSet()
 def watch(thing: Forked) -> None:
     """Call `thing.forked()` in every child that this process forks from now on."""
     _RUNNING.add(thing)
+
+
+def release(fds: Iterable[int]) -> None:
+    """Let go of descriptors that other objects will close. Their numbers stay taken."""
+    with open(os.devnull, "rb") as null:
+        for fd in fds:
+            os.dup2(null.fileno(), fd, inheritable=False)
 
 
 def _forked() -> None:

@@ -1,0 +1,54 @@
+"""Tells the processes of one server from those of another program."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from pathlib import Path
+from typing import Final, NamedTuple
+
+FORKED_WITHOUT_EXEC: Final = 0x40  # PF_FORKNOEXEC of Linux
+RELOADER_VARIABLES: Final = ("WERKZEUG_RUN_MAIN", "RUN_MAIN")  # of Flask and of Django
+
+
+class Process(NamedTuple):
+    """What /proc says about a process."""
+
+    parent: int
+    session: int
+    flags: int
+    command: bytes
+
+
+def _look_up(pid: int) -> Process:
+    fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+    command = Path(f"/proc/{pid}/cmdline").read_bytes()
+    return Process(int(fields[1]), int(fields[3]), int(fields[6]), command)
+
+
+def reloader_pid() -> int:
+    """The process that restarts this one whenever the code changes, or 0."""
+    is_reloaded = any(os.environ.get(name) == "true" for name in RELOADER_VARIABLES)
+    return os.getppid() if is_reloaded else 0
+
+
+def server_pid() -> int:
+    """The first process of this server, which is the same for all its workers.
+
+    gunicorn and uWSGI fork their workers, and uvicorn uses multiprocessing. Two programs that one
+    shell has started are not related in either way.
+    """
+    from multiprocessing import parent_process  # slow to import
+
+    creator = parent_process()
+    pid = reloader_pid() or (creator and creator.pid) or os.getpid()
+    with contextlib.suppress(OSError):  # the parent is gone, or hidden from us
+        while True:
+            process = _look_up(pid)
+            parent = _look_up(process.parent)
+            # Sandboxes report no flags, and servers may change their workers' titles.
+            is_fork = process.flags & FORKED_WITHOUT_EXEC or process.command == parent.command
+            if not is_fork or process.session != parent.session:  # a daemon has left its parent
+                break
+            pid = process.parent
+    return pid
