@@ -718,6 +718,7 @@ cdef class Noted:
     cdef readonly str name
     cdef readonly object failure
     cdef readonly object tally
+    cdef readonly bint is_built_in
     cdef object run
     cdef Notes notes
     cdef Keyspace data
@@ -727,6 +728,7 @@ cdef class Noted:
         self.name = row.name
         self.failure = row.failure
         self.tally = row.tally
+        self.is_built_in = row.is_built_in
         self.run = row.function
         self.notes = notes
         self.data = data

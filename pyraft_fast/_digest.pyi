@@ -105,6 +105,7 @@ class Noted:
     name: Final[str]
     failure: Final[Callable[[BaseException], Any]]
     tally: Final[Any]
+    is_built_in: Final[bool]
 
     def __init__(self, row: Any, notes: Notes, data: Keyspace, deadlines: Keyspace, /) -> None: ...
     def function(self, node: Any, words: Any, /) -> Any: ...

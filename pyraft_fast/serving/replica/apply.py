@@ -50,6 +50,16 @@ class NodeFailure(RaftException):
     """This node cannot apply the log and must stop. Other nodes may be unaffected."""
 
 
+def _is_local_failure(row: Row | Noted, error: BaseException) -> bool:
+    """Whether the system has failed a write on this node.
+
+    A program's own handler may raise TimeoutError or FileNotFoundError on purpose, on every node.
+    """
+    if isinstance(error, MemoryError):
+        return True
+    return row.is_built_in and isinstance(error, (OSError, ImportError))
+
+
 class Applier:
     """The state machine's driver. Loop thread only."""
 
@@ -272,7 +282,7 @@ class Applier:
         return value
 
     def _run(self, row: Row | Noted, words: list[Any], origin: Origin | None) -> Any:
-        """Run a write handler. Exceptions become error replies, except for MemoryError."""
+        """Run a write handler. Exceptions become error replies, unless this node is to blame."""
         tally: Tally
         if isinstance(row, Row):
             plain = row  # a typed local is faster when compiled
@@ -287,9 +297,10 @@ class Applier:
         except RaftException as error:
             tally.fail(error)
             value = error
-        except MemoryError as error:  # going on would leave this node with different data
-            raise NodeFailure(f"out of memory in handler {row.name!r}") from error
         except BaseException as error:  # SystemExit too
+            if _is_local_failure(row, error):  # going on would leave this node with different data
+                what = "out of memory" if isinstance(error, MemoryError) else repr(error)
+                raise NodeFailure(f"{what} in handler {row.name!r}") from error
             value = row.failure(error)
         now = tick_ns()
         if began or now != stopwatch.since:
@@ -318,9 +329,9 @@ class Applier:
             return row.function(self._host, words)
         except RaftException as error:
             return error
-        except MemoryError:
-            raise  # it ends the node, as elsewhere
         except BaseException as error:  # SystemExit too
+            if _is_local_failure(row, error):
+                raise  # the carrying command is built in, so `_run` ends the node
             return row.failure(error)
 
     def author(self) -> Any:

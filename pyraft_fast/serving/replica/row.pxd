@@ -9,6 +9,7 @@ cdef class Row(Signature):
     cdef public long long offset
     cdef public bint connection
     cdef public bint at_once
+    cdef public bint is_built_in
     cdef public object idle
     cdef public object idle_if
     cdef public Py_ssize_t idle_least

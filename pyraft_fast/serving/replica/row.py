@@ -50,6 +50,7 @@ class Row(Signature):
         self.tally = Tally()  # `Rows` shares it among rows of the same name
         self.offset = 0
         self.connection = self.at_once = False
+        self.is_built_in = False  # set for the log: it runs none of the program's code
         self.idle: Callable[[Any, Any], Any] | None = None
         self.idle_if: Callable[[Any], bool] | None = None  # which calls may be idle, if not all
         self.idle_least = 0  # calls with fewer words never are

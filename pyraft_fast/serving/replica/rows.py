@@ -29,6 +29,7 @@ from pyraft_fast.worker.growth import may_grow
 from pyraft_fast.worker.idle import idle_answer_of
 from pyraft_fast.worker.marks import marks_of
 from pyraft_fast.worker.records import ANY, Commands
+from pyraft_fast.worker.upgrading import MIGRATE
 from pyraft_fast.worker.waiting import waits
 from pyraft_fast.worker.weights import weigher_of
 from pyraft_fast.worker.words import int32
@@ -208,7 +209,7 @@ class Rows:
         has_pins = self._host.store.level >= MACHINES_LEVEL  # digests include the name
         shown = unpinned(name.lower()) if has_pins else name.lower()
         row = Row(shown, function, 1, UNLIMITED, self.failures)
-        row.write = True
+        row.write, row.is_built_in = True, _is_built_in(offset, name, handler)
         self._count(row, row.name)
         if not offset:
             self._cache(self.logged, name, row, version)
@@ -222,12 +223,13 @@ class Rows:
             return None
         if self._host.store.level < LEVEL:
             return self._refusing(name, too_early())
+        is_built_in = _is_built_in(offset, name, function)
         if is_ours(function):
             run = self._host.store.changes.observed(name.lower(), function)
             run = guarded(self.router, name.lower(), function, run, writes=True)
             function = within(run, number)
         row = Row(name_in(name.lower(), number), function, 1, UNLIMITED, self.failures)
-        row.write, row.offset = True, offset
+        row.write, row.offset, row.is_built_in = True, offset, is_built_in
         self._count(row, name.lower())
         self._cache(self._logged_inside, (offset, name), row, version)
         return row
@@ -341,6 +343,16 @@ class Rows:
 def is_ours(function: Callable[..., Any]) -> bool:
     """Whether a handler is built in."""
     return str(getattr(function, "__module__", "")).startswith(OURS)
+
+
+def _runs_machine(offset: int, name: str, function: Callable[..., Any]) -> bool:
+    """Whether a logged command is a machine's, or a step of its migration."""
+    return name.startswith(MIGRATE) if offset == SYSTEM_OFFSET else bool(marks_of(function).machine)
+
+
+def _is_built_in(offset: int, name: str, function: Callable[..., Any]) -> bool:
+    """Whether a logged command runs none of the program's code."""
+    return is_ours(function) and not _runs_machine(offset, name, function)
 
 
 def nowhere() -> CommandError:

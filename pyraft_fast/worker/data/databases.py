@@ -104,6 +104,7 @@ class _Part(NamedTuple):
     function: Callable[..., Any]
     failure: Any = None
     tally: None = None  # statistics go to the enclosing command
+    is_built_in: bool = True
 
 
 class Databases:

@@ -37,14 +37,16 @@ ERROR_STEPS: Final = 200  # for a command that fails
 FLAGS: Final = frozenset(
     {"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}
 )
+# Read at the start, because a write must not need a file: by the time of the first script, the
+# process may be out of descriptors, or a deployment may have removed the installation.
+SOURCES: Final = {
+    name: resources.files("pyraft_fast.worker.lua").joinpath(f"{name}.lua").read_bytes()
+    for name in ("json", "level3", "msgpack", "sandbox")
+}
 
 
 class NoRoom(Exception):
     """The script took more memory than the interpreter may have."""
-
-
-def _part(name: str) -> bytes:
-    return resources.files(__package__).joinpath(f"{name}.lua").read_bytes()
 
 
 def _may_call(running: libraries.Random, *words: Any) -> Any:
@@ -79,9 +81,9 @@ class Interpreter:
             b"double_bytes": libraries.double_bytes,
             b"double_of": libraries.double_of,
             b"may_call": libraries.answering(partial(_may_call, self._random)),
-            b"level3": _part("level3") if is_metered else None,
-            b"json": _part("json"),
-            b"msgpack": _part("msgpack"),
+            b"level3": SOURCES["level3"] if is_metered else None,
+            b"json": SOURCES["json"],
+            b"msgpack": SOURCES["msgpack"],
             b"text_bytes_max": SCRIPT_TEXT_BYTES_MAX,
             b"out_of_memory": OUT_OF_MEMORY.encode(),
             b"too_long": too_long,
@@ -90,7 +92,7 @@ class Interpreter:
             b"version_number": REDIS_VERSION[0] << 16 | REDIS_VERSION[1] << 8 | REDIS_VERSION[2],
         }
         self._compile, self._run, self._run_library = self._state.load(
-            _part("sandbox"), b"=sandbox", host
+            SOURCES["sandbox"], b"=sandbox", host
         )
 
     @property
