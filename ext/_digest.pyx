@@ -76,6 +76,7 @@ cdef class Keyspace(Growing)
 include "_digest_storable.pxi"
 include "_digest_packed.pxi"
 include "_digest_strings.pxi"
+include "_digest_outcome.pxi"
 include "_digest_writing.pxi"
 
 
@@ -91,6 +92,9 @@ cdef class Notes:
     cdef public bint digests_bytes  # a str counts by its UTF-8 form, which needs no unpacking
     cdef bint keeps  # a program's write handler is running, so `stored` checks its values
     cdef Stored stored
+    # While such a handler's outcome is checked, the keys that it touches: True if it has assigned a
+    # new value, False after any other change, or else the digest of the container that it fetched.
+    cdef dict touched_keys
     cdef bint shut
     cdef unsigned long thread
     cdef bint over
@@ -251,6 +255,8 @@ cdef class Notes:
     cdef void clear(self) noexcept:
         """Record that all keys are gone, which supersedes the tracked changes."""
         self.cleared = self.saw_all = True
+        if self.touched_keys is not None:
+            self.touched_keys = {_nothing: False}
         PyDict_Clear(self.written)
         PyDict_Clear(self.fetched)
 
@@ -282,6 +288,8 @@ cdef class Notes:
                 self.watcher.put_back(key, same)
         if self.seen is not None:
             PyDict_SetItem(self.seen, key, None)
+        if self.touched_keys is not None and self.touched_keys.get(key) is not True:
+            self.touched_keys[key] = False
         if self.hit(key):
             return 0
         if PyDict_Size(self.written) < KEYS_MAX:
@@ -298,6 +306,8 @@ cdef class Notes:
             return 0  # cannot be changed in place
         if self.keeps:
             self.stored.fetch(key, value)
+            if self.touched_keys is not None and key not in self.touched_keys:
+                self.touched_keys[key] = in_place_digest(value, self.stored)
         if self.watched is not None and key in self.watched:
             self.watcher.fetched(key, value)
         if self.seen is not None and self.sees_fetched:
@@ -345,7 +355,7 @@ cdef u64 state(object key, Keyspace data, Keyspace deadlines) except? 0:
     found = PyDict_GetItemWithError(data, key)
     if found is NULL:
         return mixed(1, due)
-    return mixed(stored_digest(<object> found, data.notes.digests_bytes), due)
+    return mixed(stored_digest(<object> found, data.notes.digests_bytes, 0), due)
 
 
 cdef class Keyspace(Growing):
@@ -574,6 +584,8 @@ cdef class Keyspace(Growing):
             if is_common(<PyObject*> value) and is_common(<PyObject*> key) and notes.is_alone():
                 self.end_life(key)
                 self.put(key, value)
+                if notes.touched_keys is not None:
+                    notes.touched_keys[key] = True
                 return
             value = notes.stored.put(self, key, value)
         found = PyDict_GetItemWithError(self, key)
@@ -582,6 +594,10 @@ cdef class Keyspace(Growing):
             self.end_life(key)  # unless it is the same container, changed in place
         self.place(key, value)
         notes.write(key, same)
+        if notes.touched_keys is not None and (
+            is_fixed(<PyObject*> value) or (same is _nothing and value is not notes.stored.taken)
+        ):
+            notes.touched_keys[key] = True
 
     def __delitem__(self, key, /):
         if self.notes.refusing():

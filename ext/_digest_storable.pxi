@@ -11,7 +11,6 @@ cdef extern from "Python.h":
     bint PyObject_GC_IsTracked(object value)
     int Py_EnterRecursiveCall(const char* where) except * # any value but 0 is an error
     void Py_LeaveRecursiveCall()
-    const Py_ssize_t PY_SSIZE_T_MAX
 
 cdef extern from "escaped_utf8.h":
     bint escaped_round_trips(object text)

@@ -158,7 +158,7 @@ cdef int patch_packed(
     return 0
 
 
-cdef u64 stored_digest(object value, bint as_bytes) except? 0:
+cdef u64 stored_digest(object value, bint as_bytes, int level) except? 0:
     """The digest of a stored value, packed or not. `as_bytes` digests a str by its UTF-8 form."""
     cdef StringView view
     kind = type_of(<PyObject*> value)
@@ -166,6 +166,6 @@ cdef u64 stored_digest(object value, bint as_bytes) except? 0:
         try:
             view = StringView(value)
         except UnicodeEncodeError:  # a lone surrogate; such a str is never packed
-            return checked(value)
-        return stretch(view.data, view.size, IS_BYTES if kind is bytes else IS_TEXT * 8 + 1)
-    return checked(thawed(value) if is_packed(<PyObject*> value) else value)
+            return checked(value, level)
+        return stretch(view.data, view.size, IS_BYTES if kind is bytes else IS_TEXT * 8 + 1, level)
+    return checked(thawed(value) if is_packed(<PyObject*> value) else value, level)

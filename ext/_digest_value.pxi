@@ -4,7 +4,9 @@
 # mixed in order, and unordered ones are summed. A container with more elements than its level
 # allows is represented by its type, its length and, if it is ordered, both ends. No user code runs:
 # built-in containers and their subclasses are walked through the C API, and any other object is
-# represented by the name of its type.
+# represented by the name of its type. A walk that starts at level WHOLE leaves nothing out.
+
+from cpython.pyport cimport PY_SSIZE_T_MAX
 
 cdef extern from *:
     """
@@ -47,6 +49,7 @@ cdef extern from *:
 
 cdef enum:
     LEVELS = 4  # deeper containers count by type and length
+    WHOLE = -100  # the levels below 0, as many as a stored value can have, are not limited
     WHOLE_BYTES_MAX = 16384  # of a text; a longer one counts by its length and both ends
     END_BYTES = 8192
 
@@ -102,10 +105,14 @@ cdef inline u64 mixed(u64 a, u64 b) noexcept:
     return digest_fold(a ^ KEY_A, b ^ KEY_B)
 
 
-cdef u64 stretch(const char* data, Py_ssize_t size, u64 tag) noexcept:
+cdef inline Py_ssize_t limit_at(int level) noexcept:
+    return PY_SSIZE_T_MAX if level < 0 else LIMITS[level]
+
+
+cdef u64 stretch(const char* data, Py_ssize_t size, u64 tag, int level) noexcept:
     """Digest a run of bytes, skipping the middle of a long one."""
     cdef u64 state = mixed(tag, <u64>size)
-    if size <= WHOLE_BYTES_MAX:
+    if size <= WHOLE_BYTES_MAX or level < 0:
         return digest_bytes(data, size, state)
     state = digest_bytes(data, END_BYTES, state)
     return digest_bytes(data + size - END_BYTES, END_BYTES, state)
@@ -117,12 +124,12 @@ cdef u64 number(object value) except? 0:
     if not overflow:
         return mixed(IS_INT, <u64>small)
     data = int.to_bytes(value, (int.bit_length(value) + 8) // 8, "little", signed=True)
-    return stretch(PyBytes_AS_STRING(data), len(data), IS_LONG)
+    return stretch(PyBytes_AS_STRING(data), len(data), IS_LONG, 0)
 
 
 cdef u64 by_type(object value) noexcept:
     cdef const char* name = (<PyTypeObject*>Py_TYPE(value)).tp_name
-    return stretch(name, strlen(name), IS_OTHER)
+    return stretch(name, strlen(name), IS_OTHER, 0)
 
 
 cdef u64 in_order(object items, Py_ssize_t size, int tag, int level) except? 0:
@@ -131,7 +138,7 @@ cdef u64 in_order(object items, Py_ssize_t size, int tag, int level) except? 0:
     cdef Py_ssize_t at, ends
     if level >= LEVELS:
         return state
-    ends = size if size <= LIMITS[level] else ENDS[level]
+    ends = size if size <= limit_at(level) else ENDS[level]
     for at in range(ends):
         state = mixed(state, walk(held(items, at), level + 1))
     if ends < size:
@@ -158,7 +165,7 @@ cdef u64 run(object items, int level) except? 0:
     cdef Py_ssize_t at, ends
     if level >= LEVELS:
         return state
-    if size <= LIMITS[level]:
+    if size <= limit_at(level):
         for item in _deque_iter(items):
             state = mixed(state, walk(item, level + 1))
         return state
@@ -177,7 +184,7 @@ cdef u64 run_of_blocks(object items, int level) except? 0:
     cdef Py_ssize_t ends
     if level >= LEVELS:
         return state
-    ends = ENDS[level] if size > LIMITS[level] else size
+    ends = ENDS[level] if size > limit_at(level) else size
     for item in items.between(0, ends):
         state = mixed(state, walk(item, level + 1))
     for item in items.between(max(ends, size - ends), size):
@@ -192,7 +199,7 @@ cdef u64 mapping(object items, int tag, int level) except? 0:
     cdef PyObject* key
     cdef PyObject* value
     cdef u64 total = 0
-    if level < LEVELS and size <= LIMITS[level]:
+    if level < LEVELS and size <= limit_at(level):
         while PyDict_Next(items, &place, &key, &value):
             name, item = <object>key, <object>value  # held, as in a list
             total += mixed(walk(name, level + 1), walk(item, level + 1))
@@ -202,7 +209,7 @@ cdef u64 mapping(object items, int tag, int level) except? 0:
 cdef u64 unordered(object items, Py_ssize_t size, int level) except? 0:
     """A set, given as an iterator over it."""
     cdef u64 total = 0
-    if level < LEVELS and size <= LIMITS[level]:
+    if level < LEVELS and size <= limit_at(level):
         for item in items:
             total += mixed(walk(item, level + 1), KEY_A)
     return mixed(mixed(IS_SET, <u64>size), total)
@@ -213,7 +220,7 @@ cdef u64 scored(object value, int level) except? 0:
     scores = value.scores
     cdef Py_ssize_t size = len(scores)
     cdef u64 total = 0
-    if level < LEVELS and size <= LIMITS[level]:
+    if level < LEVELS and size <= limit_at(level):
         for member, score in scores.items():
             total += mixed(walk(member, level + 1), digest_bits(score))
     elif level < LEVELS:
@@ -228,6 +235,7 @@ cdef u64 walk(object value, int level) except? 0:
             <const char*>PyUnicode_DATA(value),
             PyUnicode_GET_LENGTH(value) * PyUnicode_KIND(value),
             IS_TEXT * 8 + PyUnicode_KIND(value),
+            level,
         )
     if value is None:
         return mixed(IS_NONE, 0)
@@ -238,7 +246,7 @@ cdef u64 walk(object value, int level) except? 0:
     if PyFloat_Check(value):
         return mixed(IS_FLOAT, digest_bits(PyFloat_AS_DOUBLE(value)))
     if PyBytes_Check(value):
-        return stretch(PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value), IS_BYTES)
+        return stretch(PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value), IS_BYTES, level)
     form = _forms.get(type(value))
     if form is not None:
         return known(value, form, level)
@@ -271,10 +279,10 @@ cdef u64 known(object value, int form, int level) except? 0:
     return in_order(items, PySequence_Fast_GET_SIZE(items), FORM_ITEMS, level)
 
 
-cdef u64 checked(object value) noexcept:
+cdef u64 checked(object value, int level=0) noexcept:
     """The digest of anything; what cannot be walked counts by the name of its type."""
     try:
-        return walk(value, 0)
+        return walk(value, level)
     except Exception:  # a partly initialized value of one of our types
         return by_type(value)
 

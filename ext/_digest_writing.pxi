@@ -204,9 +204,13 @@ cdef class Writing:
     cdef object store
     cdef object keeper
     cdef Notes notes
+    cdef Outcome outcome
+    cdef Keyspace data
+    cdef Keyspace deadlines
 
     def __init__(self, run, store, keeper, /):
         self.run, self.store, self.keeper, self.notes = run, store, keeper, store.notes
+        self.outcome, self.data, self.deadlines = store.outcome, store.data, store.deadlines
 
     def call(self, node, words, /):
         """Run the handler. Raises TypeError if it left a value that cannot be stored."""
@@ -219,6 +223,8 @@ cdef class Writing:
         stored.words, stored.keeper = words, self.keeper
         notes.thread = PyThread_get_thread_ident()
         notes.keeps = True
+        if self.outcome.is_open:
+            notes.touched_keys = {}
         try:
             result = self.run(node, words)
         except BaseException as error:
@@ -231,13 +237,17 @@ cdef class Writing:
 
     cdef inline int end(self, object result, object error) except -1:
         cdef Stored stored = self.notes.stored
-        if PyDict_Size(stored.placed) or PyDict_Size(stored.fetched):
-            try:
-                stored.end(self.store.data, result, error)
-            finally:
-                PyDict_Clear(stored.placed)
-                PyDict_Clear(stored.fetched)
-        stored.words = None
+        cdef dict touched = self.notes.touched_keys
+        self.notes.touched_keys = None
+        try:
+            if PyDict_Size(stored.placed) or PyDict_Size(stored.fetched):
+                stored.end(self.data, result, error)
+        finally:
+            PyDict_Clear(stored.placed)
+            PyDict_Clear(stored.fetched)
+            if touched:
+                self.outcome.word += changed_keys(touched, stored, self.data, self.deadlines)
+            stored.words = None
         return 0
 
 

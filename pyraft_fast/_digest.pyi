@@ -14,6 +14,9 @@ ITEMS: Final[int]
 SCORES: Final[int]
 TREE: Final[int]
 BLOCKS: Final[int]
+MACHINE: Final[int]
+HANDLER: Final[int]
+BUILT_IN: Final[int]
 layout_holds: Final[bool]
 
 def know(kind: type, form: int, /) -> None: ...
@@ -98,6 +101,28 @@ class Stored:
 @final
 class Writing:
     def __init__(self, run: Callable[..., Any], store: Any, keeper: Any, /) -> None: ...
+    def call(self, node: Any, words: Any, /) -> Any: ...
+
+@final
+class Outcome:
+    is_on: bool
+    log: Final[list[Any]]
+    machines: Final[int]
+    keys: Final[int]
+    has_handlers: Final[bool]
+
+    def add(self, value: object, /) -> None: ...
+    def add_items(
+        self, title: str, changes: dict[str, Any], deadlines: dict[str, Any], /
+    ) -> None: ...
+    def add_failure(self, name: str, position: int, /) -> None: ...
+    def take(self, /) -> tuple[int, list[Any]]: ...
+
+@final
+class Checked:
+    def __init__(
+        self, name: str, kind: int, run: Callable[..., Any], outcome: Outcome, /
+    ) -> None: ...
     def call(self, node: Any, words: Any, /) -> Any: ...
 
 @final

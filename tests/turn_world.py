@@ -182,6 +182,7 @@ class World:
             channels=Channels(),
             changes=SimpleNamespace(tracking=SimpleNamespace(end=id)),
             data={},
+            outcome=SimpleNamespace(log=[]),
             databases=SimpleNamespace(first_keys={}, gate=Gate()),
             begin=self.noted("begin"),
             begin_read=self.noted("begin read"),

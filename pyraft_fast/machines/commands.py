@@ -25,6 +25,7 @@ from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
 from pyraft_fast.worker.data.databases import LEVEL
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.marks import Stated, mark
+from pyraft_fast.worker.reach import reach_of
 from pyraft_fast.worker.upgrading import NoPins
 from pyraft_fast.worker.waiting import Wait
 from pyraft_fast.worker.words import Handler, Words, arity_error
@@ -277,7 +278,10 @@ class Machines:
             handler.__doc__ = method.help
             handler.__module__ = release.shape.kind.__module__  # a handler of the program
             mark(
-                handler, code=lambda: release.shape.code(method), level=max(LEVEL, release.level),
+                handler, level=max(LEVEL, release.level),
+                codes=lambda: (
+                    release.shape.code(method), reach_of(method.function, release.shape.kind)
+                ),
                 may_wait=any(one.waits for one in methods.values()), machine=lineage.name,
             )  # fmt: skip
             if method.is_write:

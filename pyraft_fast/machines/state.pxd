@@ -10,6 +10,7 @@ cdef class Work:
     cdef public object store
     cdef public object databases
     cdef public object notes
+    cdef public object outcome
     cdef public str command
     cdef public bint is_open
     cdef public bint is_write

@@ -50,6 +50,7 @@ class Work:
         self.databases = store.databases
         self.notes = store.notes
         self._exact_level, self._complete_level = MACHINES_LEVEL, COMPLETE_LEVEL  # as C integers
+        self.outcome = store.outcome
         self.command = ""
         self.is_open = False
         self.is_write = False
@@ -303,6 +304,7 @@ class Part:
     def put(self, store: Store) -> None:
         """Store the changes. Replaced items lose their expiry; items changed in place keep it."""
         data, ends = self.data, self.ends
+        self.work.outcome.add_items(self.title, self.changes, self.deadlines)
         for name, stored in self.changes.items():
             if stored is None:
                 store.delete(name)

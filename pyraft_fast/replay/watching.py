@@ -48,6 +48,7 @@ class Watch(Track):
 
     def end(self, index: int) -> None:
         """The entry is applied."""
+        self._store.outcome.take()
 
 
 class Words:

@@ -15,6 +15,7 @@ make two nodes share a name or put a file outside the folder.
     raft_<nid>.lock                                    locked while the node runs
     raft_<nid>.manifest                                which segment is the newest
     raft_<nid>.program                                 which program applied the log
+    raft_<nid>.outcomes, raft_<nid>.outcomes.old       the outcomes of the log's entries
     raft_<nid>.clock                                   the log's time, relative to this boot
     raft_<nid>.users                                   the users as the node last knew them
     raft_<nid>.recover/                                the new files that `recover` builds
@@ -128,6 +129,11 @@ def clock_name(nid: str) -> str:
 def program_name(nid: str) -> str:
     """The name of the file that records which program applied the log."""
     return f"raft_{quoted(nid)}.program"
+
+
+def outcome_names(nid: str) -> tuple[str, str]:
+    """The names of the current and the previous file with the outcomes of entries."""
+    return f"raft_{quoted(nid)}.outcomes", f"raft_{quoted(nid)}.outcomes.old"
 
 
 def users_name(nid: str) -> str:

@@ -6,6 +6,9 @@ function names and the Python version. It also ignores computed constants such a
 int(environ["PORT"])`, which may legitimately differ between nodes.
 
 Each source file is read once per process. Without source, the fingerprint is 0, meaning unknown.
+
+Logs and older releases have these numbers, so they must never change. From agreement level 4 on,
+commands are compared by `reach` instead.
 """
 
 from __future__ import annotations
@@ -34,7 +37,7 @@ _LITERALS: Final = (
 
 def fingerprint(function: Callable[..., Any]) -> int:
     """Return a positive fingerprint of `function`, or 0 if its source is unavailable."""
-    found = _plain(function)
+    found = unwrapped(function)
     if not found:
         return 0
     home = package(found[0].__module__)
@@ -45,22 +48,22 @@ def fingerprint(function: Callable[..., Any]) -> int:
         if one in seen or len(seen) >= DEFINITIONS_MAX:
             continue
         seen.add(one)
-        tree = _tree_of(one)
+        tree = tree_of(one)
         if tree is None:
             return 0
-        total += zlib.crc32(" ".join(_words(tree)).encode("utf-8", "surrogatepass"))
+        total += zlib.crc32(serialized(tree).encode("utf-8", "surrogatepass"))
         for value in _named(one, tree):
             if isinstance(value, ast.AST):
-                total += zlib.crc32(" ".join(_words(value)).encode("utf-8", "surrogatepass"))
+                total += zlib.crc32(serialized(value).encode("utf-8", "surrogatepass"))
             elif _is_own(value, home):
                 found.append(value)
     return total % (2**32 - 1) + 1
 
 
-def _plain(function: Any) -> list[Any]:
+def unwrapped(function: Any) -> list[Any]:
     """Unwrap partials, bound methods and decorators to find the underlying functions."""
     if isinstance(function, partial):
-        return _plain(function.func)
+        return unwrapped(function.func)
     function = getattr(function, "__func__", function)
     if isinstance(function, type):
         return [function]
@@ -106,7 +109,7 @@ def module_tree(module: str) -> ast.Module | None:
         return None
 
 
-def _tree_of(value: Any) -> ast.AST | None:
+def tree_of(value: Any) -> ast.AST | None:
     """The definition of a function or class in its module's source."""
     module = module_tree(value.__module__)
     if module is None:
@@ -133,8 +136,12 @@ def first_line(node: Any) -> int:
     return int(min([node.lineno, *(one.lineno for one in decorators)]))
 
 
+def serialized(tree: ast.AST) -> str:
+    """A syntax tree as text, in a form that is the same in every Python version."""
+    return " ".join(_words(tree))
+
+
 def _words(node: Any) -> Iterator[str]:
-    """Serialize a syntax tree in a form that is the same in every Python version."""
     if isinstance(node, ast.AST):
         yield type(node).__name__
         for name, value in ast.iter_fields(node):

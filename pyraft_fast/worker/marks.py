@@ -35,7 +35,7 @@ class Marks(NamedTuple):
     waits_if: Callable[[Words], bool] | None = None  # tells whether a particular call may wait
     give_back: GiveBack | None = None  # undoes the command if its caller has disconnected
     stated: Stated | None = None  # its version; see `versions`
-    code: Callable[[], int] | None = None  # identifies its code, in place of `fingerprint`
+    codes: Callable[[], tuple[int, int]] | None = None  # in place of `fingerprint` and `reach_of`
     level: int = 1  # the agreement level that it needs
     machine: str = ""  # the typed machine that it belongs to
     applied: Handler | None = None  # runs in its place in the log, and checks what it stores

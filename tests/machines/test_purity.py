@@ -675,3 +675,10 @@ def test_what_has_no_source_passes() -> None:
     exec("import time\ndef add(self): return time.time()", names)
     check_pure(names["add"], "orders.add")
     check_pure(len, "orders.add")
+
+
+def test_a_write_without_source_is_reported_as_unchecked(caplog: pytest.LogCaptureFixture) -> None:
+    names: dict[str, Any] = {"__name__": "notebook"}
+    exec("def pay(self): pass", names)
+    check_pure(names["pay"], "bank.pay")
+    assert "bank.pay cannot be checked for determinism" in caplog.text

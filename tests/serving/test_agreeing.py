@@ -53,7 +53,9 @@ def test_nothing_new_is_possible_before_everybody_spoke() -> None:
     assert agree({"price": OLD}, same, ("c",), "a") == {"price": OLD}
 
 
-MEANINGS = st.builds(Meaning, st.integers(1, 3), st.integers(0, 3), st.booleans())
+MEANINGS = st.builds(
+    Meaning, st.integers(1, 3), st.integers(0, 3), st.booleans(), st.integers(0, 2)
+)
 OFFERS = st.dictionaries(
     st.sampled_from("xy"), st.lists(MEANINGS, min_size=1, max_size=3).map(tuple)
 )

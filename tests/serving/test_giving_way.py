@@ -40,7 +40,7 @@ def processor(monkeypatch: pytest.MonkeyPatch) -> Processor:
 def applier_of(
     proposer: bool = True, gate: bool = True, mode: str = SAMPLED, answered: bool = False
 ) -> Applier:
-    host: Any = SimpleNamespace(store=SimpleNamespace(notes=None))
+    host: Any = SimpleNamespace(store=SimpleNamespace(outcome=SimpleNamespace(log=[])))
     waiting: Any = SimpleNamespace(idle=proposer)
     reading: Any = SimpleNamespace(idle=gate)
     rows: Any = SimpleNamespace(stopwatch=Stopwatch())

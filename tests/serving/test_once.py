@@ -11,7 +11,8 @@ import pytest
 
 from pyraft_fast import _entry
 from pyraft_fast.serving.upgrades.agreeing import LEGACY
-from pyraft_fast.serving.upgrades.standstill import Unable, check_known
+from pyraft_fast.serving.upgrades.programs import Unable
+from pyraft_fast.serving.upgrades.standstill import check_known
 from pyraft_fast.worker.commands import once
 from pyraft_fast.worker.data.agreement import Agreement, Meaning
 from tests.serving.fake import Client, FakeLog, FakeNode, eventually, running, service

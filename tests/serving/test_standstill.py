@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from pyraft_fast.serving.upgrades.programs import Unable
+from pyraft_fast.serving.upgrades.programs import lacking
 from pyraft_fast.serving.upgrades.standstill import Standstill
 from pyraft_fast.worker.data.agreement import Meaning
 
@@ -30,7 +30,7 @@ class Scene:
             fail=lambda text, _: self.said.append(text),
         )
         self.standstill = Standstill(host, loop, self.versions, owner)
-        self.standstill.begin(Unable(50, "price", self.versions.foreign["price"]))
+        self.standstill.begin(lacking(50, "price", self.versions.foreign["price"]))
 
     def later(self, seconds: float, call: Any) -> Any:
         self.next = call

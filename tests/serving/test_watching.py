@@ -18,7 +18,8 @@ from pyraft_fast.errors import TryAgain
 from pyraft_fast.limits import WATCH_BYTES_MAX
 from pyraft_fast.serving.clients.watching import Watching
 from pyraft_fast.serving.upgrades.agreeing import LEGACY
-from pyraft_fast.serving.upgrades.standstill import Unable, check_known
+from pyraft_fast.serving.upgrades.programs import Unable
+from pyraft_fast.serving.upgrades.standstill import check_known
 from pyraft_fast.worker.data import watches
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, Agreement, Meaning
 from pyraft_fast.worker.data.store import Store

@@ -113,11 +113,14 @@ def main() -> int:
     parser.add_argument("--keep-going", action="store_true", help="do not stop at a violation")
     parser.add_argument("--replay", type=int, help="run this seed and print its trace")
     parser.add_argument("--kinds", help=f"clients with connections, some of {','.join(KINDS)}")
+    parser.add_argument(
+        "--diverges", action="store_true", help="end every seed with another result"
+    )
     arguments = parser.parse_args()
     kinds = None if arguments.kinds is None else tuple(filter(None, arguments.kinds.split(",")))
     if not set(kinds or ()) <= KINDS.keys():
         parser.error(f"--kinds takes some of {','.join(KINDS)}")
-    options = Options(kinds=kinds)
+    options = Options(kinds=kinds, diverges=arguments.diverges)
     if arguments.replay is not None:
         return replay(arguments.replay, options)
     return soak(arguments.first, arguments.seeds, arguments.jobs, arguments.keep_going, options)

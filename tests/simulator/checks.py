@@ -28,6 +28,7 @@ from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.data.codes import freeze
 from pyraft_fast.worker.data.watches import EXEC
 from tests.core.invariants import Broken, Invariants, require
+from tests.simulator.diverging import ALARMS
 from tests.simulator.steps import LOG_KINDS, Steps
 
 if TYPE_CHECKING:
@@ -316,7 +317,7 @@ class Checks:
         for offset, words in commands:
             words = words[CARRIED:] if words[0] == ONCE else words
             writes = words[2] if words[0] == EXEC else [words]
-            names = [write[1] for write in writes if isinstance(write[1], str | int)]
+            names = [one for write in writes for one in write[1:2] if isinstance(one, str | int)]
             keys.update(((offset, name) if offset < 0 else name, None) for name in names)
         state = []
         for key in keys:
@@ -366,6 +367,8 @@ class Checks:
             return
         if text.startswith("the consensus process ended") and machine.child_kills >= DEATHS_MAX:
             return
+        if self.simulation.diverging.struck is not None and any(one in text for one in ALARMS):
+            return  # `Diverging` checks which nodes stop
         if machine.is_of_the_past and " older than " in text:
             return
         disk = machine.disk

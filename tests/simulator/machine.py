@@ -58,7 +58,9 @@ class SimHost:
 
     @property
     def random(self) -> Any:
-        return self.service.shard.applier.dice
+        applier = self.service.shard.applier
+        is_struck = self.machine.simulation.diverging.strikes(self.machine, applier.index)
+        return Random(0) if is_struck else applier.dice
 
     @property
     def data(self) -> dict[str, Any]:
@@ -66,6 +68,7 @@ class SimHost:
 
     def log_info(self, msg: str) -> None:
         self.machine.say("says: %s", msg)
+        self.machine.simulation.diverging.said(self.machine, msg)
 
     log_warn = log_error = log_info
 
@@ -401,6 +404,7 @@ class Machine:
             return
         self.fatal = text
         self.say("cannot go on: %s", text)
+        self.simulation.diverging.said(self, text)
         self.simulation.checks.node_failed(self, text)
         self._end_processes(silently=False)
 

@@ -28,6 +28,11 @@ def second(node: Any, words: Any) -> str:
     return node.data["own"]
 
 
+def draw(node: Any, words: Any) -> None:
+    """A command of every version, for `diverging`."""
+    node.data.setdefault("drawn", {})[words[1]] = str(node.random.getrandbits(48))
+
+
 HANDLERS = (
     {"own": first},
     {"own": second},
@@ -42,6 +47,6 @@ def worker_of(program: int) -> Any:
     """Return the worker with the command tables of one version."""
     if program not in WORKERS:
         worker = WORKERS[program] = MergedWorker(None, BaseWorker(), RedisWorker())
-        for name, function in HANDLERS[program].items():
+        for name, function in {**HANDLERS[program], "draw": draw}.items():
             worker.handler[name] = [function, "we", 1, 1]
     return WORKERS[program]

@@ -23,6 +23,7 @@ from tests.simulator import checks, patches
 from tests.simulator.checks import Checks
 from tests.simulator.clients import Clients
 from tests.simulator.consumers import Consumers
+from tests.simulator.diverging import Diverging
 from tests.simulator.kinds import Kinds
 from tests.simulator.lines import Lines
 from tests.simulator.listeners import Listeners
@@ -50,6 +51,7 @@ class Violation(AssertionError):
     def __init__(self, seed: int, step: int, text: str, trace: list[str], options: Options) -> None:
         tail = "\n".join(trace)
         kinds = "" if options.kinds is None else f" --kinds {','.join(options.kinds) or ','}"
+        kinds += " --diverges" if options.diverges else ""
         super().__init__(
             f"seed {seed}, step {step}: {text}\n{tail}\n"
             f"replay: python -m tests.simulator --replay {seed}{kinds}"
@@ -105,6 +107,7 @@ class Simulation:
         self.kinds = Kinds(self, [KINDS[name] for name in self.shape.kinds])
         self.operator = Operator(self)
         self.nemesis = Nemesis(self)
+        self.diverging = Diverging(self)
 
     # Tracing
 
@@ -200,6 +203,8 @@ class Simulation:
                     world.run(world.now + CALM_SECONDS)
                 self.kinds.end()
                 self._finish()
+                if (self.options.diverges or self.seed % 4 == 1) and shape.digests != "off":
+                    self.diverging.play()
             finally:
                 checks.NOW.pop()
                 world.harness.die()
@@ -322,6 +327,12 @@ class Simulation:
 
     def _finish(self) -> None:
         """Check that all nodes hold the same data, and that the history is linearizable."""
+        self.check_same_data()
+        self.clients.judge()
+        self.kinds.judge()
+
+    def check_same_data(self) -> None:
+        """Check that all nodes apply the whole log, and then hold the same data."""
         world = self.world
 
         def even() -> bool:
@@ -329,8 +340,6 @@ class Simulation:
             return bool(members) and len({m.service.shard.applier.index for m in members}) == 1
 
         require(world.run(world.now + 5.0, even) or even(), "all nodes apply the whole log")
-        self.clients.judge()
-        self.kinds.judge()
         members = self.members()
         first = members[0]
         for other in members[1:]:

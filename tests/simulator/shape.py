@@ -18,6 +18,7 @@ class Options:
     lines: int = 120  # how many trace lines a violation carries
     nodes: int = 0  # 0: the seed decides
     kinds: tuple[str, ...] | None = None  # of clients with connections; None: the seed decides
+    diverges: bool = False  # end every run with the fault of `diverging`, not one in four
 
 
 ELECTIONS = ((120, 240), (120, 240), (400, 800))  # longer timeouts let clocks drift further apart

@@ -16,11 +16,15 @@ from pyraft_fast.machines.purity.lookup import Finding, Use
 from pyraft_fast.machines.purity.reading import Reader, cells_of
 from pyraft_fast.machines.purity.sources import is_own
 from pyraft_fast.machines.purity.values import Value, known
-from pyraft_fast.worker.fingerprint import DEFINITIONS_MAX, package
+from pyraft_fast.worker.fingerprint import DEFINITIONS_MAX, module_tree, package
 
 logger = logging.getLogger(__name__)
 
 FINDINGS_MAX: Final = 20  # per write
+NO_SOURCE: Final = (
+    "cannot be checked for determinism, because its source is not available; nodes cannot compare "
+    "its code either, only its outcomes"
+)
 
 
 def check_pure(function: Callable[..., Any], command: str, owner: type | None = None) -> None:
@@ -53,6 +57,8 @@ def examine(function: Callable[..., Any], owner: type | None = None) -> list[Fin
     if isinstance(function, MethodType):
         given = {"self": known(function.__self__)}
     found: dict[Any, Finding] = {}
+    if _lacks_source(getattr(function, "__func__", function)):
+        found[None] = Finding(NO_SOURCE, False)
     seen: set[Any] = set()
     waiting = deque([Use(function, given, ())])
     while waiting and len(seen) < DEFINITIONS_MAX:
@@ -68,6 +74,12 @@ def examine(function: Callable[..., Any], owner: type | None = None) -> list[Fin
             reader.read(use)
             waiting.extend(reader.uses)
     return sorted(found.values(), key=lambda one: not one.is_certain)[:FINDINGS_MAX]
+
+
+def _lacks_source(function: Any) -> bool:
+    """Whether a function of the program comes from a notebook, a prompt or a .pyc file."""
+    module = _module_of(function) if isinstance(function, FunctionType) else ""
+    return package(module) not in ("", "pyraft_fast") and module_tree(module) is None
 
 
 def _module_of(code: Any) -> str:

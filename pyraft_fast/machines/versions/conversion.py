@@ -80,6 +80,7 @@ class Conversion:
             for name, stored in values.items():
                 data.keep(name, stored)
 
+        self._table.work.outcome.add_items(self._table.title, values, {})
         self._databases.change(self._table.title, MIGRATE, put)
         self.cursor = max(self.cursor, cursor)
         if cursor == END and self._ahead.data:

@@ -48,6 +48,7 @@ class Steps:
         if serial != before.serial:
             return
         after: Entry = getattr(self, step)(*arguments).but(serial=serial + 1)
+        store.outcome.add([after.version, after.converting])  # whether the step took effect
         self._databases.change(
             MACHINES, MIGRATE, lambda one: one.put(self._machine, after.encode())
         )

@@ -267,6 +267,11 @@ class Judge:
             peer.differs, peer.exact, peer.agreed, sorted(voters), len(voters) >= majority
         )
 
+    def is_undecided(self) -> bool:
+        """Whether a voter differs from us, and no majority is known to be on our side."""
+        differs = [peer.differs for nid, peer in self.differing().items() if nid in self._voters]
+        return bool(differs) and self.agreed() < min(differs)
+
     def differing(self) -> dict[str, Peer]:
         """The nodes whose data are known to differ from ours."""
         return {nid: peer for nid, peer in self._peers.items() if peer.differs}

@@ -3,6 +3,9 @@
 It connects `running_digest` and `digests` to the serving loop. A diverged node stops serving at
 once, and asks the others which command made the difference. After HALT_SECONDS it fails with a
 message that names the entry and the handler. Its files are kept.
+
+If two of three nodes differ while the third is down, neither knows which is right. Both go on
+applying the log but serve no clients, until the third returns and decides.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ from pyraft_fast.serving.divergence.digests import (
 )
 from pyraft_fast.serving.divergence.diverged import mark_diverged
 from pyraft_fast.serving.divergence.holding import Holder
-from pyraft_fast.serving.divergence.running_digest import ALL, Track
+from pyraft_fast.serving.divergence.running_digest import ALL, ENTRIES_MAX, Track
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.replica.members import Members
 
@@ -34,13 +37,14 @@ logger = logging.getLogger(__name__)
 
 TELL_SECONDS: Final = 0.1  # between notes in mode `sampled`: each wakes every process there is
 HALT_SECONDS: Final = 0.5  # between serving nothing and stopping: time to ask, and to be asked
+UNDECIDED_SECONDS: Final = 0.5  # for the other voters to take sides, before clients are held
 EXIT_DIVERGED: Final = 4
 NAMES_SHOWN: Final = 10
 CURE: Final = (
-    "A handler must not use the clock, random or the order of a set (node.now(), node.random and "
-    "sorted() are there for that), and all nodes must run the same handlers. The files of this "
-    "node are kept; when the handler is fixed, delete them and start the node again: it gets "
-    "its data from the others"
+    "A write must not use the clock, random or the order of a set (node.now(), node.random and "
+    "sorted() are there for that), and all nodes must have the same code, settings, time zone and "
+    "kind of processor. The files of this node are kept; when the cause is fixed, delete them and "
+    "start the node again: it gets its data from the others"
 )
 
 
@@ -49,6 +53,7 @@ class GuardOwner(Protocol):
 
     def send_note(self, nid: str, note: bytes) -> None: ...
     def halt(self) -> None: ...
+    def update_loading(self) -> None: ...
     def arm(self) -> None: ...
     def fail(self, text: str, status: int) -> None: ...
 
@@ -67,6 +72,7 @@ class Guard:
         self.track = Track(mode, host.store)
         self.judge = Judge(host.nid, self.track)
         self.halted = False
+        self.is_undecided = False  # it may be this node that is wrong
         self.agreed = 0  # in mode `all`: the highest index a majority is known to agree up to
         self.holder: Holder | None = None
         if mode == ALL:
@@ -76,6 +82,7 @@ class Guard:
         self._owner = owner
         self._folder = folder
         self._told = 0.0  # loop time of the last note about this node
+        self._will_tell = self._will_decide = False
         self._judged = 0  # the index at the last `turn`
         self._warned: set[str] = set()
         self._verdict: Verdict | None = None
@@ -102,6 +109,10 @@ class Guard:
                 judge.applied()
             if judge.is_asked_for_all or (track.fresh and self._is_due()):
                 self._tell()
+            elif track.has_new_outcomes and not self._will_tell:
+                self._will_tell = True
+                wait = self._told + TELL_SECONDS - self._loop.time()
+                self._loop.call_later(max(wait, 0.0), self._tell_outcomes)
             if waited or self.holder is not None:
                 self._changed()
         return not self.halted
@@ -109,6 +120,11 @@ class Guard:
     def _is_due(self) -> bool:
         """Whether to report now. Reports are batched unless replies are waiting for them."""
         return self.holder is not None or self._loop.time() - self._told >= TELL_SECONDS
+
+    def _tell_outcomes(self) -> None:
+        self._will_tell = False
+        if self.track.has_new_outcomes:
+            self.tick()
 
     def tick(self) -> None:
         """Repeat our report about once a second, since notes can be lost."""
@@ -118,7 +134,7 @@ class Guard:
     def _tell(self) -> None:
         self._told = self._loop.time()
         if self.judge.alone:
-            self.track.fresh.clear()
+            self.track.take_fresh(0)
         else:
             self._owner.send_note("", encode(self.judge.report()))
 
@@ -136,7 +152,7 @@ class Guard:
         elif isinstance(note, Ask):
             self._answer(nid, note)
         elif note is not None and self.halted:
-            self._answered(note)
+            self._answered(nid, note)
 
     def _changed(self) -> None:
         """Act on new information: release replies, warn, or halt."""
@@ -151,8 +167,29 @@ class Guard:
             for nid in differing.keys() - self._warned:
                 self._warn(nid, differing[nid].differs)
         self._warned &= differing.keys()
+        if self.is_undecided:
+            self._decide()
+        elif differing and not self._will_decide and self.judge.is_undecided():
+            self._will_decide = True
+            self._loop.call_later(UNDECIDED_SECONDS, self._decide)
         if self.holder is not None:
             self.holder.release()
+
+    def _decide(self) -> None:
+        """Hold clients while no majority confirms this node's data, and resume them afterwards."""
+        self._will_decide = False
+        if self.halted or self.is_undecided == self.judge.is_undecided():
+            return
+        self.is_undecided = not self.is_undecided
+        if self.is_undecided:
+            self._host.log_error(
+                f"data differ from those of {_nodes(sorted(self.judge.differing()))}, and too few "
+                "voters are running to tell which are right; no clients are served until the "
+                "missing voters are started or replaced"
+            )
+        else:
+            self._host.log_info("a majority has confirmed this node's data; serving clients again")
+        self._owner.update_loading()
 
     def stop(self) -> None:
         """Drop all unconfirmed replies, because the node is stopping."""
@@ -201,22 +238,25 @@ class Guard:
         pairs = self.track.between(ask.low, ask.high, PAIRS_MAX)
         self._owner.send_note(nid, encode(Answer(ask.low, ask.high, pairs, commands)))
 
-    def _answered(self, answer: Answer) -> None:
+    def _answered(self, nid: str, answer: Answer) -> None:
         verdict = self._verdict
         if verdict is None or self._culprit:
             return
         if not verdict.exact:
-            mine = self.track.between(answer.low, answer.high, PAIRS_MAX)
+            mine = self.track.between(answer.low, answer.high, ENTRIES_MAX)
             index = first_difference(mine, answer.pairs)
             if index:
                 self._verdict = verdict._replace(index=index, exact=True)
                 self._ask(index, index)
+            elif len(answer.pairs) == PAIRS_MAX:
+                self._owner.send_note(nid, encode(Ask(answer.pairs[-1][0] + 1, answer.high)))
         elif answer.low == answer.high == verdict.index:
             details = self.track.details(verdict.index)
             place = -1 if details is None else first_command(details.digests, answer.commands)
             if details is not None and place >= 0:
+                among = "the entry" if self.track.is_sampled(verdict.index) else "those compared"
                 self._culprit = (
-                    f"handler {details.names[place]!r} (command {place + 1} of the entry) had a "
+                    f"handler {details.names[place]!r} (command {place + 1} of {among}) had a "
                     f"different result here than on {_nodes(verdict.others)}"
                 )
 
@@ -239,10 +279,10 @@ class Guard:
     def _what(self, verdict: Verdict) -> str:
         if self._culprit:
             return self._culprit
-        details = self.track.details(verdict.index) if verdict.exact else None
-        if details is None:
+        low = verdict.index if verdict.exact else verdict.agreed + 1
+        names = self.track.names_between(low, verdict.index)
+        if not names:
             return "the handler that caused it can no longer be identified"
-        names = sorted(set(details.names))
         shown = ", ".join(map(repr, names[:NAMES_SHOWN]))
         more = "" if len(names) <= NAMES_SHOWN else f" and {len(names) - NAMES_SHOWN} more"
         return (

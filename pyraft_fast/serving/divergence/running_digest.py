@@ -6,12 +6,14 @@ and never raises into a handler.
 
 A sum adds up mix(index, digest) of each digested entry, modulo 2**64. Two sums that started at
 different indexes can still be compared, because their difference must stay constant. One sum covers
-every 16th entry and is kept in both modes. Mode `all` also keeps one over every entry.
+every 16th entry, and the outcomes of the checked commands in all others (`_digest.Outcome`). It is
+kept in both modes. Mode `all` also keeps one over every entry.
 """
 
 from __future__ import annotations
 
 from array import array
+from bisect import bisect_right
 from collections import deque
 from typing import Any, Final, NamedTuple
 
@@ -59,7 +61,7 @@ class Track:
     """The digests of this node's entries. Not thread-safe.
 
     Indexes that are multiples of `every` are digested, or none if it is 0. Call `begin` and `end`
-    around applying such an entry.
+    around applying such an entry, and `end` alone after any other entry that has an outcome.
     """
 
     def __init__(self, mode: str, store: Store) -> None:
@@ -67,9 +69,10 @@ class Track:
         self.every = {OFF: 0, SAMPLED: SAMPLE_EVERY, ALL: 1}[mode]
         self.count = 0  # entries digested since the start
         self.index = 0  # of the last entry that was applied, digested or not
-        self._since = self._total = 0  # the sum over every 16th entry
+        self._since = self._total = 0  # the sum over every 16th entry and all outcomes
         self._all_since = self._all_total = 0  # and in mode `all` over all of them
         self.fresh: list[tuple[int, int]] = []  # (index, digest) not yet told to others
+        self.has_new_outcomes = False  # the others have not been told the sum that includes them
         self._store = store
         self._known: dict[int, tuple[int | None, int, int]] = {}  # digest, totals
         self._order: deque[int] = deque()
@@ -96,17 +99,22 @@ class Track:
 
     def end(self, index: int) -> None:
         """The entry is applied."""
-        self._store.databases.is_noting = False
-        log = self._store.databases.take_notes()
-        digest = mix(index, self._store.removed - self._removed)
-        for word in log[1::2]:
-            digest = mix(digest, word)
-        word = mix(index, digest)
+        outcome, log = self._store.outcome.take()
+        if not self.every:
+            return
+        digest = outcome
+        if self._store.databases.is_noting:
+            digest, noted = self._digest_notes(index)
+            digest, log = mix(digest, outcome) if outcome else digest, noted + log
+            self._all_total = (self._all_total + mix(index, digest)) & WORD
+            self.fresh.append((index, digest))
         if index % SAMPLE_EVERY == 0:
-            self._total = (self._total + word) & WORD
-        self._all_total = (self._all_total + word) & WORD
+            self._total = (self._total + mix(index, digest)) & WORD
+        elif outcome:
+            self._total = (self._total + mix(index, outcome)) & WORD
+        if outcome:
+            self.has_new_outcomes = True
         self.count += 1
-        self.fresh.append((index, digest))
         order = self._order
         self._known[index] = (digest, self._total, self._all_total)
         order.append(index)
@@ -115,16 +123,26 @@ class Track:
         if log:
             self._keep_details(index, log)
 
+    def _digest_notes(self, index: int) -> tuple[int, list[Any]]:
+        """The digest of the keys that the entry changed, and its commands with their digests."""
+        self._store.databases.is_noting = False
+        log = self._store.databases.take_notes()
+        digest = mix(index, self._store.removed - self._removed)
+        for word in log[1::2]:
+            digest = mix(digest, word)
+        return digest, log
+
     def _keep_details(self, index: int, log: list[Any]) -> None:
+        order = self._details_order
         self._details[index] = log[::2], array("Q", log[1::2])
-        self._details_order.append(index)
+        order.append(index)
         self._commands += len(log) // 2
-        while self._commands > COMMANDS_MAX and len(self._details_order) > 1:
-            self._commands -= len(self._details.pop(self._details_order.popleft())[0])
+        while len(order) > ENTRIES_MAX or (self._commands > COMMANDS_MAX and len(order) > 1):
+            self._commands -= len(self._details.pop(order.popleft())[0])
 
     @property
     def sampled(self) -> Sum:
-        """The sum over every 16th entry."""
+        """The sum over every 16th entry and all outcomes."""
         return Sum(self._since, self._total)
 
     @property
@@ -134,7 +152,7 @@ class Track:
 
     def take_fresh(self, most: int) -> list[tuple[int, int]]:
         """Take the unreported digests, keeping only the newest `most`."""
-        fresh, self.fresh = self.fresh, []
+        fresh, self.fresh, self.has_new_outcomes = self.fresh, [], False
         return fresh[-most:]
 
     def at(self, index: int) -> Digested | None:
@@ -142,19 +160,21 @@ class Track:
 
         None where that is not known: not applied yet, or too long ago.
         """
-        if index > self.index or not self.every:
+        place = bisect_right(self._order, index)
+        if index > self.index or not place:
             return None
-        at = index - index % self.every
-        known = self._known.get(at)
-        if known is None:
-            return None
-        digest, total, all_total = known
+        at = self._order[place - 1]
+        digest, total, all_total = self._known[at]
         every = Sum(self._all_since, all_total) if self.mode == ALL else None
         return Digested(at, digest, Sum(self._since, total), every)
 
+    def is_sampled(self, index: int) -> bool:
+        """Whether all commands of an entry are digested."""
+        return self.every != 0 and index % self.every == 0
+
     def digest_of(self, index: int) -> int | None:
-        """The digest of this very entry, if it is known."""
-        known = self._known.get(index)
+        """The digest of this very entry, if it is known and covers more than its outcome."""
+        known = self._known.get(index) if self.is_sampled(index) else None
         return None if known is None else known[0]
 
     def between(self, low: int, high: int, most: int) -> list[tuple[int, int]]:
@@ -168,6 +188,11 @@ class Track:
         """The commands of an entry, if they are still known."""
         known = self._details.get(index)
         return None if known is None else Details(known[0], list(known[1]))
+
+    def names_between(self, low: int, high: int) -> list[str]:
+        """The digested commands in the entries from `low` to `high`, as far as they are known."""
+        found = (names for index, (names, _) in self._details.items() if low <= index <= high)
+        return sorted({name for names in found for name in names})
 
     # Snapshots
 
@@ -186,7 +211,8 @@ class Track:
         for kept in (self._known, self._order, self._details, self._details_order):
             kept.clear()
         self._commands = 0
+        self._store.outcome.take()  # a standstill leaves its entry unfinished
+        self._digest_notes(index)
         if self.every:
-            at = index - index % self.every
-            self._known[at] = (None, self._total, self._all_total)
-            self._order.append(at)
+            self._known[index] = (None, self._total, self._all_total)
+            self._order.append(index)

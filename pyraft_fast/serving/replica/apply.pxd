@@ -18,6 +18,9 @@ cdef class Applier:
     cdef public object _membership_changed
     cdef public object _track
     cdef public bint _noting
+    cdef list _checked
+    cdef object _outcomes
+    cdef unsigned long long _recorded_index
     cdef public dict _foreign
     cdef public object _has_new_others
     cdef public object founded_ms
@@ -45,6 +48,7 @@ cdef class Applier:
     cdef _advance(self, head)
     @cython.locals(every=cython.ulonglong)
     cdef _begin_digest(self, unsigned long long index)
+    @cython.locals(is_checked=bint)
     cdef _moved(self, head)
     @cython.locals(done=Py_ssize_t, answered=Py_ssize_t, piece=list)
     cdef _execute(self, source, list ops, dict known)

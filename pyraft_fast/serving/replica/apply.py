@@ -18,6 +18,7 @@ from pyraft_fast._digest import Noted
 from pyraft_fast._entry import KIND_COMMANDS, Commands, Header, header
 from pyraft_fast._system import monotonic_ns, tick_ns
 from pyraft_fast.errors import InvariantError, RaftException, check
+from pyraft_fast.serving.divergence.outcomes import OutcomeLog
 from pyraft_fast.serving.divergence.running_digest import OFF, Track
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.replica.batches import Ops
@@ -29,7 +30,7 @@ from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.serving.replica.rows import Rows
 from pyraft_fast.serving.replica.sessions import FRESH, GAP, Sessions
 from pyraft_fast.serving.replica.timing import Stopwatch, Tally
-from pyraft_fast.serving.upgrades.programs import Unable
+from pyraft_fast.serving.upgrades.programs import lacking
 from pyraft_fast.serving.upgrades.standstill import UNSTATED, check_known
 from pyraft_fast.storage.snapshot import Item, Meta, items_in_steps, read_meta
 from pyraft_fast.worker.commands.once import NAME as ONCE
@@ -84,6 +85,9 @@ class Applier:
         self._membership_changed = membership_changed
         self._track = Track(OFF, host.store) if track is None else track
         self._noting = False  # the entry being applied is digested
+        self._checked = host.store.outcome.log  # its commands whose outcomes are checked
+        self._outcomes: OutcomeLog | None = None
+        self._recorded_index = 0
         self._foreign = {} if foreign is None else foreign  # commands that only others have
         self._has_new_others = has_new_others  # whether another node could send a snapshot
         self.founded_ms = 0  # when the cluster was founded, if this node applied that entry
@@ -105,6 +109,10 @@ class Applier:
         self._dice = Dice(0)
         self._dice_seed = 0
         self._runs_until = 0.0
+
+    def check_with(self, outcomes: OutcomeLog) -> None:
+        """Record the outcomes of entries there, and compare those that it already has."""
+        self._outcomes, self._recorded_index = outcomes, outcomes.recorded_index
 
     def give_way(self) -> None:
         """Yield the processor between records, unless a local client is waiting.
@@ -190,9 +198,12 @@ class Applier:
 
     def _moved(self, head: Header) -> None:
         self.index = head.index
+        is_checked = len(self._checked) > 0
+        if (is_checked or self.index <= self._recorded_index) and self._outcomes is not None:
+            self._outcomes.check(self.index, head.term)
         self.term = head.term
         self.time_ms = head.time_ms
-        if self._noting:
+        if self._noting or is_checked:
             self._noting = False
             self._track.end(self.index)
         self._track.index = self.index
@@ -301,7 +312,7 @@ class Applier:
             if _is_local_failure(row, error):  # going on would leave this node with different data
                 what = "out of memory" if isinstance(error, MemoryError) else repr(error)
                 raise NodeFailure(f"{what} in handler {row.name!r}") from error
-            value = row.failure(error)
+            value = self._failure(row, error)
         now = tick_ns()
         if began or now != stopwatch.since:
             stopwatch.end(tally, began, now, words, origin)
@@ -332,7 +343,13 @@ class Applier:
         except BaseException as error:  # SystemExit too
             if _is_local_failure(row, error):
                 raise  # the carrying command is built in, so `_run` ends the node
-            return row.failure(error)
+            return self._failure(row, error)
+
+    def _failure(self, row: Row | Noted, error: BaseException) -> Any:
+        """The reply for an unexpected exception. It is an outcome only if all nodes get it."""
+        if row.is_built_in:
+            self._host.store.outcome.add_failure(row.name, self.position)
+        return row.failure(error)
 
     def author(self) -> Any:
         """The client at this node, if any, that sent the command which is being applied."""
@@ -385,7 +402,7 @@ class Applier:
         version = self._rows.version
         row: Row | None = self._rows.find_logged(offset, words[0])
         if row is None and self._has_new_others and self._has_new_others():  # only at level 1
-            raise Unable(self.index, str(words[0]).lower(), UNSTATED, is_begun=True)
+            raise lacking(self.index, str(words[0]).lower(), UNSTATED, is_begun=True)
         if row is None:
             where = f" of the worker at offset {offset}" if offset else ""
             raise NodeFailure(
@@ -473,6 +490,8 @@ class Applier:
         self.commands = self.log_bytes = 0
         self.sessions.replace(meta.sessions)
         self._track.replace(meta.index, meta.digests)
+        if self._outcomes is not None:
+            self._outcomes.skip_to(meta.index)
         self._set_membership(meta.membership)
         self._rows.router.load()
         start = self._proposer.start

@@ -63,6 +63,8 @@ class Readiness:
     def progress(self) -> str:
         """Describe how far a replay has come."""
         shard = self._shard
+        if shard.guard.is_undecided:
+            return "the node's data differ from another's, and no majority has confirmed them"
         if shard.gate.loading:
             is_blocked = shard.standstill or shard.versions.foreign
             what = "cannot run commands in the log" if is_blocked else "is loading its data"

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from pyraft_fast._digest import Noted, Reading
+from pyraft_fast._digest import BUILT_IN, HANDLER, MACHINE, Checked, Noted, Reading
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.replica.carrying import carrying
@@ -20,8 +20,11 @@ from pyraft_fast.serving.upgrades.versions import Versions
 from pyraft_fast.sharding.guards import guarded, guarded_entry
 from pyraft_fast.sharding.router import Router
 from pyraft_fast.worker import table
+from pyraft_fast.worker.acl.acting import do_as
 from pyraft_fast.worker.commands.dumping import do_dump, is_long_dump
+from pyraft_fast.worker.commands.functions import do_fcall, do_function
 from pyraft_fast.worker.commands.once import do_once
+from pyraft_fast.worker.commands.scripts import do_eval, do_evalsha
 from pyraft_fast.worker.data.agreement import MACHINES_LEVEL, SYSTEM_OFFSET, unpinned
 from pyraft_fast.worker.data.databases import LEVEL, database_at, name_in, within
 from pyraft_fast.worker.data.keeping import writing
@@ -32,13 +35,14 @@ from pyraft_fast.worker.records import ANY, Commands
 from pyraft_fast.worker.upgrading import MIGRATE
 from pyraft_fast.worker.waiting import waits
 from pyraft_fast.worker.weights import weigher_of
-from pyraft_fast.worker.words import int32
+from pyraft_fast.worker.words import Handler, int32
 
 SPELLINGS_MAX: Final = 4096
 # A program's handler with one of these names takes precedence, for compatibility.
 GIVING_WAY: Final = frozenset({"latency", "monitor", "slowlog"})
 NEED_DATA: Final = frozenset({"psubscribe", "ssubscribe", "subscribe", "watch"})
 OURS: Final = "pyraft_fast."  # handlers in these modules are trusted
+RUN_SCRIPTS: Final = (do_eval, do_evalsha, do_fcall, do_function, do_as)
 RowT = TypeVar("RowT")
 NameT = TypeVar("NameT")
 
@@ -202,14 +206,15 @@ class Rows:
             function = guarded_entry(self.router, name, function)
         if function is None:
             return None
-        handler, function = function, self._writing(function)
+        has_pins = self._host.store.level >= MACHINES_LEVEL  # digests include the name
+        shown = unpinned(name.lower()) if has_pins else name.lower()
+        kind = _kind_of(offset, name, function)
+        handler, function = function, self._checked(shown, kind, function, self._writing(function))
         if offset != SYSTEM_OFFSET:  # its EXEC has commands, which are observed
             function = self._host.store.changes.observed(name.lower(), function)
             function = guarded(self.router, name.lower(), handler, function, writes=True)
-        has_pins = self._host.store.level >= MACHINES_LEVEL  # digests include the name
-        shown = unpinned(name.lower()) if has_pins else name.lower()
         row = Row(shown, function, 1, UNLIMITED, self.failures)
-        row.write, row.is_built_in = True, _is_built_in(offset, name, handler)
+        row.write, row.is_built_in = True, kind == BUILT_IN
         self._count(row, row.name)
         if not offset:
             self._cache(self.logged, name, row, version)
@@ -223,13 +228,13 @@ class Rows:
             return None
         if self._host.store.level < LEVEL:
             return self._refusing(name, too_early())
-        is_built_in = _is_built_in(offset, name, function)
+        kind, shown = _kind_of(offset, name, function), name_in(name.lower(), number)
+        run = self._checked(shown, kind, function, function)
         if is_ours(function):
-            run = self._host.store.changes.observed(name.lower(), function)
-            run = guarded(self.router, name.lower(), function, run, writes=True)
-            function = within(run, number)
-        row = Row(name_in(name.lower(), number), function, 1, UNLIMITED, self.failures)
-        row.write, row.offset, row.is_built_in = True, offset, is_built_in
+            run = self._host.store.changes.observed(name.lower(), run)
+            run = within(guarded(self.router, name.lower(), function, run, writes=True), number)
+        row = Row(shown, run, 1, UNLIMITED, self.failures)
+        row.write, row.offset, row.is_built_in = True, offset, kind == BUILT_IN
         self._count(row, name.lower())
         self._cache(self._logged_inside, (offset, name), row, version)
         return row
@@ -311,6 +316,13 @@ class Rows:
             return applied
         return function if is_ours(function) else writing(function, self._host.store)
 
+    def _checked(self, name: str, kind: int, handler: Handler, run: Handler) -> Handler:
+        """Wrap `run`, which stands for `handler`, if nodes compare each of its outcomes."""
+        outcome = self._host.store.outcome
+        if not outcome.is_on or (kind == BUILT_IN and handler not in RUN_SCRIPTS):
+            return run
+        return Checked(name, kind, run, outcome).call
+
     def note(self, name: str, noted: Noted, version: int) -> None:
         """Cache the digesting wrapper of a row that was looked up at `version`."""
         self._cache(self.noted, name, noted, version)
@@ -345,14 +357,13 @@ def is_ours(function: Callable[..., Any]) -> bool:
     return str(getattr(function, "__module__", "")).startswith(OURS)
 
 
-def _runs_machine(offset: int, name: str, function: Callable[..., Any]) -> bool:
-    """Whether a logged command is a machine's, or a step of its migration."""
-    return name.startswith(MIGRATE) if offset == SYSTEM_OFFSET else bool(marks_of(function).machine)
-
-
-def _is_built_in(offset: int, name: str, function: Callable[..., Any]) -> bool:
-    """Whether a logged command runs none of the program's code."""
-    return is_ours(function) and not _runs_machine(offset, name, function)
+def _kind_of(offset: int, name: str, function: Handler) -> int:
+    """Whose code a logged command runs. A step of a migration runs a machine's."""
+    if offset == SYSTEM_OFFSET:
+        return MACHINE if name.startswith(MIGRATE) else BUILT_IN
+    if marks_of(function).machine:
+        return MACHINE
+    return BUILT_IN if is_ours(function) else HANDLER
 
 
 def nowhere() -> CommandError:

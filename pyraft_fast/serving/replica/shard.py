@@ -21,6 +21,7 @@ from pyraft_fast.limits import MIB
 from pyraft_fast.link.pipe import Ready, RoleFact
 from pyraft_fast.serving.callbacks import Callbacks
 from pyraft_fast.serving.divergence.guard import Guard
+from pyraft_fast.serving.divergence.outcomes import OutcomeLog
 from pyraft_fast.serving.host import Host, say
 from pyraft_fast.serving.replica import clocks
 from pyraft_fast.serving.replica.apply import Applier, NodeFailure
@@ -111,6 +112,7 @@ class Shard(VersionOwner):
         self.read_queue = ReadQueue(loop, self, self.dirty, settings.reads, self.arm)
         self.reader = Reader(host, self.proposer, self.read_queue, self.rows.stopwatch)
         self.guard = Guard(host, settings.digests, loop, self, settings.folder)
+        self.outcomes = OutcomeLog(host, loop, settings, self.versions)
         self.reader.holder = self.guard.holder
         self.applier = Applier(
             host, self.rows, self.proposer, self.read_queue, self.dirty, self._membership,
@@ -195,6 +197,9 @@ class Shard(VersionOwner):
         if ready.cluster:
             self.versions.begin(ready.cluster)
         self.applier.incarnation = ready.incarnation
+        if self.guard.track.every:
+            self.outcomes.open(ready.incarnation, ready.snapshot_index)
+            self.applier.check_with(self.outcomes)
         self._attends = False
         self.saving.known(ready.snapshot_index)
         self.proposer.new_session(ready.start, self.consensus)
@@ -389,9 +394,11 @@ class Shard(VersionOwner):
         """Whether the log contains, or may soon contain, commands that this program cannot run.
 
         A write could then take effect elsewhere without an answer here. A leader is exempt: it
-        disables such commands through the log before it accepts any write.
+        disables such commands through the log before it accepts any write. A node is also blocked
+        while it is unknown whether its data are right.
         """
-        return bool(self.standstill or (self.versions.foreign and self.role.role != "leader"))
+        is_foreign = self.versions.foreign and self.role.role != "leader"
+        return bool(self.standstill or is_foreign or self.guard.is_undecided)
 
     def update_loading(self) -> None:
         """Hold clients while the shard is blocked or incomplete, and resume them afterwards."""
@@ -426,6 +433,8 @@ class Shard(VersionOwner):
                     break
         except Exception as error:
             self._apply_failed(error)
+        if self.outcomes.unwritten:
+            self.outcomes.write()
         if not self.guard.turn():  # before any answer leaves
             return
         if self._said.role != self.role.role:
@@ -549,6 +558,7 @@ class Shard(VersionOwner):
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
         if self.consensus is not None:
             self.consensus.snapshot_taken(path, index, term)
+        self.outcomes.snapshot_taken(index)
         self.note(f"wrote a snapshot of entry {index}")
         self.callbacks.tell("on_snapshot")
 
@@ -580,6 +590,8 @@ class Shard(VersionOwner):
 
     def second_passed(self) -> None:
         self.guard.tick()
+        if self._is_whole:
+            self.outcomes.tick(self.applier.index, self.applier.term)
         self.memory.second_passed()
         self.versions.tick()
         self.host.store.databases.second_passed()
@@ -652,6 +664,7 @@ class Shard(VersionOwner):
         if self._sweeping is not None:
             self._sweeping.cancel()
         self.saving.stop()
+        self.outcomes.close()
         self.requests.drop()
         self.proposer.drop_session(Uncertain("the node stopped; the write may have happened"))
         self._taken.clear()

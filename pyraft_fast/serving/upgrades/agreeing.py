@@ -17,7 +17,7 @@ from typing import Final, NamedTuple, TypeAlias
 from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.serving.replica.fill import Fill
-from pyraft_fast.worker.data.agreement import Lacking, Meaning, read_value
+from pyraft_fast.worker.data.agreement import MACHINES_LEVEL, Lacking, Meaning, read_value
 from pyraft_fast.worker.upgrading import Note, Offer
 
 # These notes share a channel with those of `digests`. Release 02851c3 ignores version 2.
@@ -47,12 +47,13 @@ LEGACY: Final = Program(1, {})  # a node whose release does not announce its pro
 
 def encode(program: Program) -> bytes:
     """A program as a note for other nodes."""
-    offers = {name: [list(one) for one in offer] for name, offer in program.offers.items()}
+    offers = {name: [list(one[:3]) for one in offer] for name, offer in program.offers.items()}
     machines = {
         name: [[version, *offer] for version, offer in known.items()]
         for name, known in program.machines.items()
     }
-    facts = [program.level, program.shift_ms, offers, *program.memory, machines]
+    reaches = [one.reach for offer in program.offers.values() for one in offer]
+    facts = [program.level, program.shift_ms, offers, *program.memory, machines, reaches]
     return bytes(packb([PROGRAM_NOTE, NOTE_VERSION, *facts]))
 
 
@@ -69,8 +70,9 @@ def decode(note: bytes) -> Program | None:
             for name, known in (more[0] if more else {}).items()
         }
         read: dict[str, tuple[Meaning, ...]] = {}
+        reaches = iter(more[1] if len(more) > 1 else ())
         for name, offer in offers.items():
-            meanings = tuple(read_value(one) for one in offer)
+            meanings = tuple(read_value([*one, next(reaches, 0)]) for one in offer)
             if not meanings or not all(isinstance(one, Meaning) for one in meanings):
                 raise ValueError("an offer without versions")
             read[str(name)] = meanings  # type: ignore[assignment]
@@ -100,21 +102,21 @@ def common(offers: Mapping[str, tuple[Meaning, ...]], first: str) -> Meaning | L
     return tuple(sorted(nid for nid, offer in offers.items() if not can(offer, most)))
 
 
-def fitting(program: Program, stored: Mapping[str, int], is_exact: bool) -> Program:
-    """A program without the versions of machine commands that must not touch the state.
+def fitting(program: Program, stored: Mapping[str, int], level: int) -> Program:
+    """A program as a level knows it, without the versions that must not touch a machine's state.
 
     `stored` has the version of the state for each command of a machine, or 0 if there is no state.
-    Below level 3 (not `is_exact`) a newer version fits too, since its first write migrates.
+    Below level 3 a newer version fits too, since its first write migrates.
     """
 
     def fits(name: str, version: int) -> bool:
-        if name not in stored or not is_exact:
+        if name not in stored or level < MACHINES_LEVEL:
             return version >= stored.get(name, 0)
         offer = program.machines.get(name.partition(".")[0], {}).get(version)
         return offer is not None and offer.is_usable and stored[name] in (0, version)
 
     offers = {
-        name: tuple(one for one in offer if fits(name, one.version))
+        name: tuple(one.at(level) for one in offer if fits(name, one.version))
         for name, offer in program.offers.items()
     }
     return program._replace(offers={name: offer for name, offer in offers.items() if offer})
@@ -139,7 +141,8 @@ def agree(
         best = common(offers, me)
         is_kept = isinstance(said, Meaning) and all(can(offer, said) for offer in offers.values())
         if isinstance(said, Meaning) and isinstance(best, Meaning) and is_kept:
-            found[name] = said if unheard or best.is_same(said) else best
+            is_settled = best.is_same(said) and bool(said.reach) >= bool(best.reach)
+            found[name] = said if unheard or is_settled else best
         elif isinstance(best, Meaning) and unheard:
             if said is not None:
                 found[name] = unheard

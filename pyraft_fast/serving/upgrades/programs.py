@@ -12,37 +12,55 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.worker.data.agreement import Meaning, key_of
 from pyraft_fast.worker.fingerprint import fingerprint
 from pyraft_fast.worker.marks import marks_of
+from pyraft_fast.worker.reach import reach_of
 from pyraft_fast.worker.records import OURS
 from pyraft_fast.worker.versions import stated_of
 
 REPLACED_MAX: Final = 4  # handlers of one command that are kept
+CURE: Final = (
+    "Start the program that wrote the entry and stop it cleanly (Ctrl-C or SIGTERM), so that its "
+    "commands need not run again. Or keep the earlier code next to the new, with @version for a "
+    "handler or earlier=[...] for a machine. A single node can also run the log through the "
+    "changed code, whatever that does to the data: start it with --accept-changes"
+)
 Function = Callable[..., Any]
 
 
 class Unable(RaftException):
-    """The next log entry has a command that this program cannot run.
+    """This program cannot run entry `index` of the log as it ran before.
 
-    With `is_begun`, part of the entry is already applied, so only a snapshot can help.
+    `name` is the command that it lacks, if any. With `is_begun`, part of the entry is already
+    applied, so only a snapshot can help.
     """
 
-    def __init__(self, index: int, name: str, meaning: Meaning, is_begun: bool = False) -> None:
-        what = name if name.startswith("machine ") else f"handler {name!r}"
-        super().__init__(
-            f"entry {index} of the log needs version {meaning.version} of {what}, and "
-            "this program does not have it"
-            if meaning.stated
-            else f"entry {index} of the log needs handler {name!r} as it was then, and this "
-            "program does not have it, or with other code"
-        )
+    def __init__(
+        self, text: str, index: int, name: str = "", is_begun: bool = False, cure: str = CURE
+    ) -> None:
+        super().__init__(text)
         self.index = index
         self.name = name
         self.is_begun = is_begun
+        self.cure = cure
 
 
-def code_of(function: Function) -> int:
-    """A fingerprint of a handler's code, or 0 if it is unknown."""
-    code = marks_of(function).code
-    return fingerprint(function) if code is None else code()
+def lacking(index: int, name: str, meaning: Meaning, is_begun: bool = False) -> Unable:
+    """The error for an entry with a command that this program does not have."""
+    what = name if name.startswith("machine ") else f"handler {name!r}"
+    text = (
+        f"entry {index} of the log needs version {meaning.version} of {what}, and "
+        "this program does not have it"
+        if meaning.stated
+        else f"entry {index} of the log needs handler {name!r} as it was then, and this "
+        "program does not have it, or with other code"
+    )
+    return Unable(text, index, name, is_begun)
+
+
+def meaning_of(function: Function, version: int, is_stated: bool) -> Meaning:
+    """One version of a command, with the fingerprints of its handler."""
+    codes = marks_of(function).codes
+    code, reach = (fingerprint(function), reach_of(function)) if codes is None else codes()
+    return Meaning(version, code, is_stated, reach)
 
 
 def is_built_in(name: str, function: Function) -> bool:
@@ -77,11 +95,11 @@ class Functions:
             return tuple(meaning for meaning, _ in known)
         stated = stated_of(function)
         if stated is None:
-            now = [(Meaning(1, code_of(function), False), function)]
+            now = [(meaning_of(function, 1, False), function)]
         else:
             functions = {**stated.earlier, stated.number: function}
             now = [
-                (Meaning(number, code_of(functions[number]), True), functions[number])
+                (meaning_of(functions[number], number, True), functions[number])
                 for number in sorted(functions, reverse=True)
             ]
         before = [pair for pair in known if pair[0] not in dict(now)]

@@ -8,6 +8,8 @@ acknowledged data. So the node stands still at entry 49:
 2. If another node has applied the entry, this one fetches a snapshot from it. If none has, because
    all were killed and restarted with another program, it logs the problem and keeps waiting.
 3. A single node exits, and says which handler is missing and what to do.
+
+Steps 2 and 3 also apply if an entry has another outcome in a replay (`divergence.outcomes`).
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast import _entry
 from pyraft_fast.serving.host import Host
-from pyraft_fast.serving.upgrades.programs import Unable
+from pyraft_fast.serving.upgrades.programs import Unable, lacking
 from pyraft_fast.serving.upgrades.versions import Versions
 from pyraft_fast.worker.commands.once import CARRIED
 from pyraft_fast.worker.commands.once import NAME as ONCE
@@ -35,14 +37,6 @@ HELP_SECONDS: Final = 15.0  # without a snapshot, before advice is logged
 UNSTATED: Final = Meaning(1, 0, False)
 
 
-CURE: Final = (
-    "Start the program that wrote the entry and stop it cleanly (Ctrl-C or SIGTERM), so that its "
-    "commands need not run again. Or keep the earlier code next to the new, with @version for a "
-    "handler or earlier=[...] for a machine. A single node can also run the log through the "
-    "changed code, whatever that does to the data: start it with --accept-changes"
-)
-
-
 def check_known(index: int, record: Any, foreign: dict[str, Meaning]) -> None:
     """Raise Unable if an entry has one of the commands that only other nodes can run."""
     for offset, words in _entry.decode_record(record):
@@ -54,7 +48,7 @@ def check_known(index: int, record: Any, foreign: dict[str, Meaning]) -> None:
             keys = [key_of(offset, str(words[0]).lower())]
         for key in keys:
             if key in foreign:
-                raise Unable(index, key, foreign[key])
+                raise lacking(index, key, foreign[key])
 
 
 class StandstillOwner(Protocol):
@@ -120,9 +114,9 @@ class Standstill:
         now = self._loop.time()
         waited = now - self._since
         if not self._versions.has_others:
-            if waited > ALONE_SECONDS:
+            if waited > ALONE_SECONDS or error.is_begun:
                 self.end()
-                self._owner.fail(f"{error}. {CURE}", 1)
+                self._owner.fail(f"{error}. {error.cure}", 1)
         elif self._host.store.level == 1 and not self._versions.has_new_others:
             if waited > LEGACY_SECONDS:
                 self._host.log_warn(
@@ -140,5 +134,5 @@ class Standstill:
             self._has_helped = True
             self._host.log_error(
                 f"{error}; no other node has sent its data either, perhaps because all run the "
-                f"same program. {CURE}"
+                f"same program. {error.cure}"
             )

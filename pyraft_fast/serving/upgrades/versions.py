@@ -35,7 +35,7 @@ from pyraft_fast.serving.upgrades.agreeing import (
     encode,
     fitting,
 )
-from pyraft_fast.serving.upgrades.programs import Function, Functions, Unable
+from pyraft_fast.serving.upgrades.programs import Function, Functions, lacking
 from pyraft_fast.storage import names
 from pyraft_fast.storage.small import read_small, write_small
 from pyraft_fast.worker.acl.users import DELETE as DELETE_USERS
@@ -53,6 +53,7 @@ from pyraft_fast.worker.data.agreement import (
     Lacking,
     Meaning,
     key_of,
+    plain_value,
     read_agreement,
     read_value,
 )
@@ -182,10 +183,10 @@ class Versions:
 
     def _keep(self) -> None:
         """Note the commands that are new to the log."""
-        new = {name: offer[0] for name, offer in self.mine.offers.items()}
+        new = {name: offer[0].at(1) for name, offer in self.mine.offers.items()}
         if self.host.store.level == 1 and self._cluster and new.keys() - self._before.keys():
             self._before = {**new, **self._before}
-            said = {name: list(one) for name, one in self._before.items()}
+            said = {name: plain_value(one) for name, one in self._before.items()}
             write_small(self._path, [self._cluster, said])
 
     def forget_before(self) -> None:
@@ -356,7 +357,7 @@ class Versions:
             mine = {one.version: one for one in self.mine.offers.get(name, ())}
             for one in offer:
                 own = mine.get(one.version)
-                if own is not None and own.code != one.code and own.code and one.code:
+                if own is not None and not own.has_code_of(one):
                     self._warn(
                         f"handler {name!r} has different code on node {nid}, but the same version "
                         f"{one.version}: if it changes the data differently, give it a new version"
@@ -451,8 +452,7 @@ class Versions:
             versions[machine] = version
         keys = {key for one in counted.values() for key in one.offers}
         stored = {key: versions[name] for key in keys if (name := self._machine_of(key)) in named}
-        is_exact = level >= MACHINES_LEVEL
-        programs = {nid: fitting(one, stored, is_exact) for nid, one in counted.items()}
+        programs = {nid: fitting(one, stored, level) for nid, one in counted.items()}
         return agree(self.host.store.agreement.commands, programs, unheard, self.host.nid)
 
     def _machine_of(self, key: str) -> str:
@@ -479,9 +479,10 @@ class Versions:
         return {nid: counted.get(nid, LEGACY).machines for nid in (*counted, *unheard)}
 
     def meanings(self, machine: str, version: int) -> dict[str, Any]:
-        commands = self._agree(MACHINES_LEVEL, machine, version)
+        commands = self._agree(max(self.host.store.level, MACHINES_LEVEL), machine, version)
         keys = sorted({*commands, *self.host.store.agreement.commands, *self.mine.offers})
-        return {key: [*commands.get(key, ())] for key in keys if self._machine_of(key) == machine}
+        own = [key for key in keys if self._machine_of(key) == machine]
+        return {key: plain_value(commands.get(key, ())) for key in own}
 
     def propose(self, words: list[Any]) -> None:
         self._owner.write_ahead(words)
@@ -524,7 +525,7 @@ class Versions:
                 return error
         key = key_of(offset, name)
         if key not in self.mine.offers:
-            return self.need(level_of(name), name) or function
+            return self.need(max(level, level_of(name)), name) or function
         said = agreement.commands.get(key)
         if not isinstance(said, Meaning) or not can(self.mine.offers[key][:1], said):
             changed = self._next(agreement)  # the entry in front of this command may allow it
@@ -629,7 +630,7 @@ class Versions:
         _, machine, version, *_ = *name.split(), "", "0"
         if function is None:
             meaning = Meaning(int(version), 0, True)
-            raise Unable(self.host.store.version, f"machine {machine!r}", meaning, is_begun=True)
+            raise lacking(self.host.store.version, f"machine {machine!r}", meaning, is_begun=True)
         if machine:
             self.used[f"{machine}.{MIGRATE}"] = int(version)
         self.has_migrated = True

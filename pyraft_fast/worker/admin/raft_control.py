@@ -23,7 +23,9 @@ from typing import Any, Final
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.worker.admin.shutdown import shut_down_safely
+from pyraft_fast.worker.data.agreement import LEVEL
 from pyraft_fast.worker.data.codes import freeze
+from pyraft_fast.worker.marks import mark
 from pyraft_fast.worker.records import Commands
 from pyraft_fast.worker.words import (
     Words,
@@ -100,9 +102,12 @@ def do_bgrewriteaof(node: Any, words: Words) -> Status:
     grows=False,
 )
 def do_upgrade(node: Any, words: Words) -> int:
-    """Return the level in force. Dispatching a command of level 3 has already raised it."""
+    """Return the level in force. Dispatching the command has already raised it."""
     alone(words)
     return int(node.store.level)
+
+
+mark(do_upgrade, level=LEVEL)  # for new calls; logs have had the command since level 3
 
 
 @COMMANDS.local(

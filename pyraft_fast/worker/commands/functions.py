@@ -105,6 +105,7 @@ def _functions_of(node: Any, code: str) -> tuple[Function, ...]:
         raise CommandError(f"Error registering functions: {said}") from None
     if not found:
         raise CommandError("No functions registered")
+    node.store.outcome.add(found)
     return tuple(Function(name, said, tuple(flags)) for name, said, flags in found)
 
 

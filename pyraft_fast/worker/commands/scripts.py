@@ -134,6 +134,8 @@ class ScriptRun(Journal):
         return reply
 
     def _run(self, row: Row, words: list[str]) -> Any:
+        if row.is_outcome:
+            self._store.outcome.add(words)
         if row.selects:
             self._node = select(self._node, words[1])
             self._store = self._node.store
@@ -206,6 +208,7 @@ class Row:
         self.price = PRICES.get(name)
         self.pages = name in DATA and DATA[name].pages
         self.selects = name == "select"
+        self.is_outcome = self.selects or "r" not in entry[1]  # it decides what the script changes
 
 
 DATA: Final = {name: one for module in MODULES for name, one in module.COMMANDS.items()}

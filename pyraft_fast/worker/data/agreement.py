@@ -33,6 +33,7 @@ AGREE: Final = "this needs a newer release: agree"
 MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine
 MACHINES_LEVEL: Final = 3  # the first level with that store, and with pinned names
 COMPLETE_LEVEL: Final = 4  # the first level at which a machine's values depend on no default
+OUTCOMES_LEVEL: Final = 4  # the first level with checked outcomes, and with `Meaning.reach`
 _PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}")
 
 
@@ -40,18 +41,30 @@ class Meaning(NamedTuple):
     """Identifies one version of a command.
 
     If `stated` is true, the program declared the version and we trust it. Otherwise the version is
-    1, and handlers are compared by `code`, their fingerprint (0 if unknown).
+    1, and handlers are compared by their fingerprints, which are 0 if unknown: by `reach` if both
+    have one (`worker.reach`), or else by `code`. Agreements below level 4 have no `reach`.
     """
 
     version: int
     code: int
     stated: bool
+    reach: int = 0
 
     def is_same(self, other: Meaning) -> bool:
         """Whether both versions have the same effect on the data."""
         if self.version != other.version:
             return False
-        return self.stated or other.stated or self.code == other.code or not self.code * other.code
+        return self.stated or other.stated or self.has_code_of(other)
+
+    def has_code_of(self, other: Meaning) -> bool:
+        """Whether the fingerprints are the same, or unknown."""
+        if self.reach and other.reach:
+            return self.reach == other.reach
+        return self.code == other.code or not self.code * other.code
+
+    def at(self, level: int) -> Meaning:
+        """This version as the agreements of a level know it."""
+        return self if level >= OUTCOMES_LEVEL else self._replace(reach=0)
 
 
 Lacking: TypeAlias = tuple[str, ...]  # the nodes that cause a command to be refused
@@ -67,7 +80,7 @@ class Agreement(NamedTuple):
 
     def encode(self) -> bytes:
         """For entries and snapshots."""
-        commands = {name: list(value) for name, value in sorted(self.commands.items())}
+        commands = {name: plain_value(value) for name, value in sorted(self.commands.items())}
         return bytes(packb([self.level, commands, self.shift_ms, self.index]))
 
 
@@ -86,8 +99,13 @@ def read_value(value: list[Any]) -> Meaning | Lacking:
     """Decode one command's part of an agreement. Raises ValueError or TypeError."""
     if value and isinstance(value[0], str):
         return tuple(map(str, value))
-    version, code, stated = value
-    return Meaning(int(version), int(code), bool(stated))
+    version, code, stated, reach = value if len(value) > 3 else [*value, 0]
+    return Meaning(int(version), int(code), bool(stated), int(reach))
+
+
+def plain_value(said: Meaning | Lacking) -> list[Any]:
+    """The opposite of `read_value`. Older releases can read a meaning that has no `reach`."""
+    return [*said[:3]] if isinstance(said, Meaning) and not said.reach else [*said]
 
 
 def unpinned(name: str) -> str:

@@ -34,7 +34,7 @@ from pyraft_fast._elements import count_between
 from pyraft_fast._entry import Packed
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import WARM_MAX
-from pyraft_fast.worker.data.agreement import Agreement
+from pyraft_fast.worker.data.agreement import OUTCOMES_LEVEL, Agreement
 from pyraft_fast.worker.data.chores import Chores
 from pyraft_fast.worker.data.codes import (
     ABSENT,
@@ -98,12 +98,13 @@ class Store:
     __slots__ = (
         "_dates", "_heap", "_others", "agreed", "agreement", "changes", "channels", "chores",
         "data", "databases", "deadlines", "level", "libraries", "notes", "now_ms", "number",
-        "removed", "scans", "scripts", "shift_ms", "ttl", "version", "watches",
+        "outcome", "removed", "scans", "scripts", "shift_ms", "ttl", "version", "watches",
     )  # fmt: skip
 
     def __init__(self, main: Store | None = None, number: int | str = 0) -> None:
         self.number = number
         self.notes = _digest.Notes()
+        self.outcome: _digest.Outcome = _digest.Outcome() if main is None else main.outcome
         self.data = _digest.Keyspace(self.notes)
         self.deadlines = _digest.Keyspace(self.notes)  # key -> deadline, see above
         self.data.live_by(self.deadlines)
@@ -140,6 +141,7 @@ class Store:
         self.agreement = agreement
         self.level = agreement.level
         self.shift_ms = agreement.shift_ms
+        self.outcome.is_on = self.level >= OUTCOMES_LEVEL
         for store in [self, *self._others.values()]:
             store.notes.digests_bytes = self.level >= _BYTE_DIGESTS_LEVEL
         if self.agreed is not None:

@@ -1,0 +1,164 @@
+# The outcomes of commands that run a program's code or a script. Included by _digest.pyx.
+#
+# Each kind of command is digested where that is cheap and complete:
+#
+#   a machine's write    the items that it commits, which it has collected anyway
+#   a script             the words of the writes that it calls; those do the same on every node
+#   a plain handler      the keys that it has changed, as they are when it returns
+#
+# Whether the command failed counts too. Its reply and the text of its error do not.
+
+cdef extern from "recursion_depth.h":
+    ctypedef struct depth_t:
+        pass
+    depth_t depth_reset() noexcept
+    void depth_restore(depth_t depth) noexcept
+
+cdef enum:  # what a checked command runs
+    RUNS_MACHINE = 1
+    RUNS_HANDLER = 2
+    RUNS_BUILT_IN = 3
+
+MACHINE = RUNS_MACHINE
+HANDLER = RUNS_HANDLER
+BUILT_IN = RUNS_BUILT_IN
+
+
+@cython.final
+cdef class Outcome:
+    """The digests of the checked commands in the log entry that is being applied.
+
+    `machines` covers the commands of machines, and `keys` all others. Each is 0 if there were none.
+    """
+
+    cdef public bint is_on  # the agreement level has outcomes
+    cdef readonly list log  # alternating names and digests; never replaced
+    cdef readonly u64 machines
+    cdef readonly u64 keys
+    cdef readonly bint has_handlers  # a plain handler has run, in this entry or an earlier one
+    cdef bint is_open  # a checked command is running
+    cdef u64 word  # its digest so far
+
+    def __cinit__(self):
+        self.log = []
+
+    def add(self, value, /):
+        """Make a value part of the running command's outcome, if that command is checked."""
+        if self.is_open:
+            self.word = mixed(self.word, walk(value, WHOLE))
+
+    def add_items(self, str title, dict changes, dict deadlines, /):
+        """Like `add`, for the changes to one part of a machine's state."""
+        if self.is_open:
+            self.word += mixed(
+                walk(title, 0),
+                mixed(mapping(changes, IS_DICT, WHOLE), mapping(deadlines, IS_DICT, WHOLE)),
+            )
+
+    def add_failure(self, str name, u64 position, /):
+        """Record that a built-in command has ended in an unexpected exception."""
+        if self.is_on:
+            self.finish(name, RUNS_BUILT_IN, mixed(walk(name, 0), position))
+
+    cdef int finish(self, str name, int kind, u64 word) except -1:
+        if kind == RUNS_MACHINE:
+            self.machines = mixed(self.machines, word) | 1
+        else:
+            self.keys = mixed(self.keys, word) | 1
+            self.has_handlers |= kind == RUNS_HANDLER
+        self.log.append(name)
+        self.log.append(word)
+        return 0
+
+    def take(self, /):
+        """End the entry. Returns its digest, which is 0 without checked commands, and its log."""
+        cdef u64 total = mixed(self.machines, self.keys) | 1 if self.log else 0
+        log = self.log[:]
+        del self.log[:]
+        self.machines = self.keys = 0
+        return total, log
+
+
+@cython.final
+cdef class Checked:
+    """Wraps a write handler, and adds each of its runs to the entry's outcome.
+
+    `call` replaces its function, because Python calls a bound method faster than an object.
+    """
+
+    cdef str name
+    cdef u64 start
+    cdef int kind
+    cdef object run
+    cdef Outcome outcome
+
+    def __init__(self, str name, int kind, run, Outcome outcome not None, /):
+        self.name, self.kind, self.run, self.outcome = name, kind, run, outcome
+        self.start = mixed(IS_COMMAND, walk(name, 0))
+
+    def call(self, node, words, /):
+        """Run the handler."""
+        cdef Outcome outcome = self.outcome
+        cdef bint has_failed = True
+        cdef depth_t depth = depth_reset()
+        outcome.is_open, outcome.word = True, self.start
+        try:
+            result = self.run(node, words)
+            has_failed = False
+            return result
+        finally:
+            depth_restore(depth)
+            outcome.is_open = False
+            outcome.finish(self.name, self.kind, mixed(outcome.word, has_failed))
+
+
+cdef u64 changed_keys(dict touched, Stored stored, Keyspace data, Keyspace deadlines) except? 0:
+    """The digest of what a plain handler has changed; see `Notes.touched_keys`."""
+    cdef u64 total = 0
+    cdef u64 now
+    cdef PyObject* found
+    for key, before in touched.items():
+        found = PyDict_GetItemWithError(data, key)
+        if found is NULL:
+            now = 1
+        elif before is True:
+            now = stored_digest(<object> found, True, WHOLE)
+        else:
+            now = in_place_digest(<object> found, stored)
+        if before is True or before is False or now != <u64> before:
+            found = PyDict_GetItemWithError(deadlines, key)
+            total += mixed(checked(key), mixed(now, 2 if found is NULL else checked(<object> found)))
+    return total
+
+
+cdef u64 in_place_digest(object value, Stored stored) except? 0:
+    """The digest of a value that may be large and have changed in one spot."""
+    kind = type_of(<PyObject*> value)
+    if kind is str or kind is bytes:
+        return stored_digest(value, True, 0)
+    if is_packed(<PyObject*> value):
+        value = thawed(value)
+    return checked(value) + named_entries(value, stored, 0, LEVELS)
+
+
+cdef u64 named_entries(object value, Stored stored, int level, int levels_left) except? 0:
+    """The digest of the entries that the command's words name, in dicts too large for `walk`.
+
+    `PRICE tea 100` most likely changes `data["prices"]["tea"]`, so that entry counts.
+    """
+    cdef u64 total = 0
+    cdef u64 inner
+    if not levels_left or not PyDict_Check(value):
+        return 0
+    if PyDict_Size(value) > limit_at(level):
+        for name in stored.named(value):
+            item = value[name]
+            total += mixed(
+                checked(name), checked(item) + named_entries(item, stored, 0, levels_left - 1)
+            )
+        return total
+    for name, item in dict.items(value):
+        inner = named_entries(item, stored, level + 1, levels_left - 1)
+        if inner:
+            total += mixed(checked(name), inner)
+    return total
