@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import os
+import signal
 import ssl
 import time
+import traceback
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from types import TracebackType
@@ -33,6 +35,13 @@ if TYPE_CHECKING:
     from typing_extensions import Self
 
 M = TypeVar("M", bound=Machine)
+
+
+def _raise_if_signalled(error: BaseException) -> None:
+    """A time limit's signal handler may raise TimeoutError, which is not a silent node."""
+    handlers = {getattr(signal.getsignal(one), "__code__", None) for one in signal.Signals}
+    if any(frame.f_code in handlers for frame, _ in traceback.walk_tb(error.__traceback__)):
+        raise error
 
 
 class Client:
@@ -176,6 +185,7 @@ class Client:
         try:
             line = self._line(group, errand.left(time.monotonic()))
         except (OSError, RaftException) as error:
+            _raise_if_signalled(error)
             return errand.refused(error, member, time.monotonic())
         try:
             line.limit(min(self.silence, errand.left(time.monotonic())))
@@ -183,6 +193,7 @@ class Client:
             reply = self._receive(group, line, errand)
         except OSError as error:
             self._drop(line)
+            _raise_if_signalled(error)
             return errand.lost(error, line.member, time.monotonic())
         except BaseException:
             self._drop(line)
@@ -197,7 +208,8 @@ class Client:
         while True:
             try:
                 return line.receive(1)[0]
-            except TimeoutError:
+            except TimeoutError as error:
+                _raise_if_signalled(error)
                 if not (errand.kind.waits and self._is_well(group, line.member)):
                     raise
                 errand.goes_on(time.monotonic())
@@ -234,7 +246,8 @@ class Client:
         """Whether a silent node still serves new connections."""
         try:
             self._drop(self._connect(group, member, self.silence))
-        except (OSError, RaftException):
+        except (OSError, RaftException) as error:
+            _raise_if_signalled(error)
             return False
         return True
 

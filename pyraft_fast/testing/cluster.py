@@ -268,7 +268,7 @@ class Cluster:
         finally:
             with self._working():
                 for one in chosen:
-                    one.is_cut = False
+                    self._now(one).is_cut = False
                 self._reach()
 
     def _replica(self, number: int) -> Replica:

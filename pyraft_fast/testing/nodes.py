@@ -10,11 +10,15 @@ from pyraft_fast.errors import ConfigError, NoAnswer, RaftException, StartError
 from pyraft_fast.future import Future
 from pyraft_fast.limits import LOG_ITEMS_MAX
 from pyraft_fast.log import LogItem
+from pyraft_fast.machines.following import Changes, Condition
+from pyraft_fast.machines.machine import Machine
 from pyraft_fast.node import RaftNode
 from pyraft_fast.serving.replica.rows import is_ours
 from pyraft_fast.worker.marks import marks_of
 from pyraft_fast.worker.table import CALLBACKS
 
+M = TypeVar("M", bound=Machine)
+T = TypeVar("T")
 NodeT = TypeVar("NodeT", bound="SimulatedNode")
 KEPT: Final = ("args", "logger")  # attributes of a replaced node that stay its own
 
@@ -23,6 +27,28 @@ class SimulatedNode(RaftNode):
     """A node that serves for as long as its cluster exists, whatever starts or stops it."""
 
     engine: Any  # a `replica.Seat`
+    adds_machines = True  # to the cluster, on first use; a program's own node must list them
+
+    def _find(self, machine: type[Machine]) -> Machine:
+        if self.adds_machines and not self.engine.is_handling:
+            self.engine.program.add(machine)
+        return super()._find(machine)
+
+    def __getitem__(self, machine: type[M]) -> type[M]:
+        self._find(machine)
+        return super().__getitem__(machine)
+
+    def changes(self, machine: type[Machine], *args: Any, **options: Any) -> Changes:
+        """See `RaftNode`."""
+        self._find(machine)
+        return super().changes(machine, *args, **options)
+
+    def until(
+        self, machine: type[M], condition: Callable[[M], T], seconds: float | None = None
+    ) -> Condition[T]:
+        """See `RaftNode`."""
+        self._find(machine)
+        return super().until(machine, condition, seconds)
 
     def start(self) -> None:
         """Undo `shutdown`."""
@@ -109,7 +135,7 @@ def stand_in(real: RaftNode, simulated: RaftNode) -> Callable[[], None]:
             "or configuration, not when its module is imported"
         )
     bases = (SimulatedNode,) if kind is RaftNode else (SimulatedNode, kind)
-    real.__class__ = type(kind.__name__, bases, {})
+    real.__class__ = type(kind.__name__, bases, {"adds_machines": False})
     become(real, simulated)
 
     def restore() -> None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from pyraft_fast._entry import header
 from pyraft_fast.client.retrying import Retrier
@@ -22,8 +22,6 @@ from pyraft_fast.errors import (
     StorageError,
 )
 from pyraft_fast.future import Future
-from pyraft_fast.machines.commands import Machines
-from pyraft_fast.machines.machine import Machine
 from pyraft_fast.replay.watching import Watch
 from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.clients.connection_commands import COMMANDS
@@ -51,10 +49,10 @@ from pyraft_fast.testing.replies import NextChange, Reply, Time
 from pyraft_fast.worker.commands.once import Once
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, unpinned
 from pyraft_fast.worker.data.copies import copied
+from pyraft_fast.worker.records import OURS
 from pyraft_fast.worker.waiting import Look
 from pyraft_fast.worker.worker import MergedWorker
 
-M = TypeVar("M", bound=Machine)
 PORT: Final = 5010
 STATUS: Final = ("cluster", "leader_addr", "learners", "role", "term", "voters")
 CLUSTER: Final = 1
@@ -108,6 +106,13 @@ class SameProgram(Versions):
         return own
 
 
+class SameProgramOnce(Once):
+    """The log does not list the program's commands, so the gate's check of them has to do."""
+
+    def _limits_of(self, word: Any) -> tuple[int, int]:
+        return super()._limits_of(word) if str(word).lower() in OURS else (0, UNLIMITED)
+
+
 class Reads(Rows):
     """Rows that report exceptions from read handlers in the same way as those from writes."""
 
@@ -130,8 +135,9 @@ class Reads(Rows):
 class Seat(Engine):
     """Replaces a node's engine, and passes its commands to the replica."""
 
-    def __init__(self, replica: Replica) -> None:
+    def __init__(self, replica: Replica, program: Program) -> None:
         super().__init__(replica.node, replica.node.settings)
+        self.program = program
         self._replica = replica
         self.log = replica.log
         self._service = replica  # type: ignore[assignment]  # as far as it is asked
@@ -275,18 +281,6 @@ class SimulatedRetrier(Retrier):
         return asked[0]
 
 
-class AnyMachines(Machines):
-    """Adds a machine to the whole cluster when a test first uses it on a node."""
-
-    program: Program
-
-    def find(self, kind: type[M]) -> M:
-        """See `Machines`."""
-        if kind not in self and not self._node.engine.is_handling:  # type: ignore[attr-defined]
-            self.program.add(kind)
-        return super().find(kind)
-
-
 class Unsynced(OsDisk):
     """A disk that skips syncing, because tests never lose power."""
 
@@ -333,16 +327,13 @@ class Replica:
         self.front = Front(loop, self.rows, reader, lambda: None)
         self.shard = self  # it plays both parts for the engine
         self.waits = self.rows.waits = Waits(loop, self.front)
-        node.store.databases.once = Once(node.store, self.applier.carry)
-        node.engine = Seat(self)
+        node.store.databases.once = SameProgramOnce(node.store, self.applier.carry)
+        node.engine = Seat(self, program)
         program.install(node)
         if start:
-            machines: Any = node.machines
-            machines.__class__, machines.program = AnyMachines, program
             node.machines.feed.make_future = partial(NextChange, log)
-            node.machines.feed.cluster = lambda: CLUSTER
             node.machines.feed.keep()
-            vars(node)["_retrier"] = SimulatedRetrier(self)
+            node._retrier = SimulatedRetrier(self)
             self.proposer.new_session(start, self)
             self.serve(True)
 
@@ -438,5 +429,6 @@ class Replica:
         self.node.machines.feed.end()
         self.waits.end_all(error)
         self.proposer.drop_session(error)
+        self.proposer.refuse_unsent(error)
         self.read_queue.refuse_all(error)
         self.settle()

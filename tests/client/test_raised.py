@@ -20,7 +20,6 @@ from pyraft_fast.address import parse_address
 from pyraft_fast.client import Client
 from pyraft_fast.client.failures import OURS, failure_of, failures_with
 from pyraft_fast.client.line import Line
-from pyraft_fast.client.retrying import Retrier, Retrying
 from pyraft_fast.client.rules import DETAILS
 from pyraft_fast.errors import CommandError, HandlerError, ReplyError, Unavailable
 from pyraft_fast.protocol.failures import CODE
@@ -57,8 +56,7 @@ def call(node: Node, request: pytest.FixtureRequest) -> Iterator[Call]:
     elif way == "test":
         yield getattr(Cluster(nodes=1)[Raiser], name)
     else:
-        retrying = Retrying(node.machines.find, Retrier(node).ask, 30)
-        yield getattr((node if way == "sync" else retrying).sync[Raiser], name)
+        yield getattr((node if way == "sync" else node.retrying()).sync[Raiser], name)
 
 
 def caught(call: Call, how: str) -> Any:

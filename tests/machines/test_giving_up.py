@@ -13,7 +13,7 @@ import anyio
 import pytest
 
 from pyraft_fast import Machine, Node, read, write
-from pyraft_fast.client import AsyncClient
+from pyraft_fast.client import AsyncClient, Client
 from pyraft_fast.errors import NoAnswer, TryAgain
 from tests.process.cluster import free_port
 from tests.serving.fake import eventually
@@ -183,6 +183,15 @@ def test_a_request_that_is_given_up_takes_no_job(node: Node, give_up: Any) -> No
     give_up(node, call)
     node.request("rpush", "list", "job")
     assert node.request("lpop", "list") == "job"
+
+
+def test_a_client_does_not_take_a_signal_s_timeout_error_for_silence(node: Node) -> None:
+    def time_out() -> None:
+        raise TimeoutError("timed out")
+
+    with Client(node.addr) as client, pytest.raises(TimeoutError):
+        interrupted(lambda: client[Jobs].take(20), time_out)
+    wait_until_blocked(node, 0)
 
 
 def test_a_signal_handler_may_cancel_a_call(node: Node) -> None:
