@@ -9,6 +9,7 @@ from pyraft_fast._system import steady_ms
 from pyraft_fast.consensus.diskwork import WalStats
 from pyraft_fast.consensus.driver import Driver
 from pyraft_fast.consensus.identity import Identity
+from pyraft_fast.core.progress import PROBE
 
 
 def status_of(
@@ -69,7 +70,8 @@ def _peers(driver: Driver, me: Identity, is_up: Callable[[str], bool]) -> list[d
         progress = raft.progress.get(member.nid)
         if progress is not None:
             peer["match"] = progress.match
-            peer["lag"] = max(raft.log.last - progress.match, 0)
+            if progress.match or progress.state != PROBE:  # else it has not answered this leader
+                peer["lag"] = max(raft.log.last - progress.match, 0)
             peer["state"] = progress.state
             peer["inflight_bytes"] = progress.inflight_bytes
             peer["queued_bytes"] = driver.queued_bytes(member.nid)
