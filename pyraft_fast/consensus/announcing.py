@@ -40,6 +40,9 @@ from pyraft_fast.errors import (
 from pyraft_fast.settings import Settings
 
 AGAIN_SECONDS: Final = 1.0
+# How long a restarted node waits for a leader before it explains why. Without -e, the user may
+# have forgotten that its files belong to a cluster, so it says so sooner.
+WAIT_SECONDS, UNLISTED_WAIT_SECONDS = 10.0, 2.0
 FAILURES_SAID: Final = 5  # failed announcements before a warning is logged
 
 
@@ -67,7 +70,11 @@ async def announce(driver: Driver, control: Control, node: Announcer) -> None:
     is_told = False
     failures = 0
     strangers: set[str] = set()  # listed nodes of another cluster, already reported
+    loop = asyncio.get_running_loop()
+    explain_at = loop.time() + (WAIT_SECONDS if node.settings.others else UNLISTED_WAIT_SECONDS)
     while driver.raft.role != Role.REMOVED:
+        if driver.raft.leader or (loop.time() >= explain_at and _explain_wait(driver, node)):
+            explain_at = float("inf")
         me = driver.raft.membership.get(node.identity.nid)
         is_right = me is not None and (me.role == OBSERVER or not node.settings.observer)
         if is_right and me is not None and me.addr == node.identity.addr and driver.raft.leader:
@@ -92,6 +99,21 @@ async def announce(driver: Driver, control: Control, node: Announcer) -> None:
             node.log(logging.ERROR, f"the cluster refuses this node: {error}")
             return
         await asyncio.sleep(AGAIN_SECONDS * rng.uniform(0.5, 1.5))
+
+
+def _explain_wait(driver: Driver, node: Announcer) -> bool:
+    """Warn if the node cannot reach a majority of its old cluster. Returns whether it did."""
+    voters = driver.raft.membership.voters
+    missing = [m for m in voters if m.nid != node.identity.nid and not node.links.is_up(m.nid)]
+    if not missing or 2 * len(missing) < len(voters):
+        return False
+    node.log(
+        logging.WARNING,
+        f"the files in {node.settings.folder} belong to a cluster of {len(voters)}, so this node "
+        f"waits for {', '.join(f'node {m.nid} at {m.addr}' for m in missing)}. If they are gone "
+        "for good, `pyraft-fast recover` keeps the data. To start afresh, use an empty --dir",
+    )
+    return True
 
 
 def _reaches_all(driver: Driver, node: Announcer) -> bool:

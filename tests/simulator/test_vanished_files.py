@@ -80,6 +80,20 @@ def test_a_stopped_node_that_lost_its_log_gets_the_data_from_the_others() -> Non
         assert lost.host is not None and "k0" in lost.host.data
 
 
+def test_a_node_says_that_it_waits_for_the_members_in_its_files(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with Scene(3) as scene:
+        for other in scene.simulation.operator.machines():
+            other.is_held = True
+        machine = stop_all(scene, monkeypatch)[0]
+        said: list[str] = []
+        monkeypatch.setattr(machine, "say", lambda text, *facts: said.append(text % facts))
+        machine.start()
+        scene.until(lambda: any("To start afresh" in line for line in said), 20.0)
+        assert any("waits for node 2 at 10.0.0.2:5000, node 3 at" in line for line in said)
+
+
 def test_a_node_without_its_newest_segment_does_not_start(monkeypatch: pytest.MonkeyPatch) -> None:
     with Scene(1, segment_bytes=8192, log_max=10_000) as scene:
         write(scene, 30)
