@@ -23,7 +23,7 @@ UNSUPPORTED: Final = frozenset(
 )
 REFUSABLE: Final = UNSUPPORTED | SORTS | {"publish"}  # `unsupported` refuses no other command
 _BY_OPTION: Final = frozenset({"memory", "sort", *GEO_OPTIONS})
-_UNROUTED: Final = frozenset({EVICT, "sunsubscribe"})
+_UNROUTED: Final = frozenset({EVICT, "raft.state", "sunsubscribe"})
 
 
 def has_keys(name: str) -> bool:

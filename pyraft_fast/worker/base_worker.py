@@ -13,7 +13,16 @@ from pyraft_fast.protocol.replies import Status, Verbatim
 from pyraft_fast.version import VERSION
 from pyraft_fast.worker.acl import acting
 from pyraft_fast.worker.acl import commands as acl
-from pyraft_fast.worker.admin import cluster, command, config, info, memory, raft_control, sentinel
+from pyraft_fast.worker.admin import (
+    cluster,
+    command,
+    config,
+    info,
+    machine_state,
+    memory,
+    raft_control,
+    sentinel,
+)
 from pyraft_fast.worker.commands import eviction, once, publishing
 from pyraft_fast.worker.records import Commands
 from pyraft_fast.worker.words import (
@@ -86,8 +95,8 @@ class BaseWorker(Worker):
     def __init__(self, addr: str | None = None) -> None:
         super().__init__(addr)
         for module in (
-            acl, acting, cluster, command, config, eviction, info, memory, once, publishing,
-            raft_control, sentinel,
+            acl, acting, cluster, command, config, eviction, info, machine_state, memory, once,
+            publishing, raft_control, sentinel,
         ):  # fmt: skip
             self.handler.update(module.COMMANDS.table())
         self.handler.update(COMMANDS.table())

@@ -181,4 +181,4 @@ def test_our_own_reads_are_held_to_it() -> None:
     for words in lines:
         Reading(reads[words[0]], node.store.notes, node.store.data)(node, words)
     assert seen(node) == before
-    assert {words[0] for words in lines} == set(reads)
+    assert {words[0] for words in lines} == set(reads) - {"raft.state"}  # runs as a machine's read

@@ -65,7 +65,7 @@ _ADMIN: Final = "admin dangerous"
 _OTHERS: Final = {
     **each("add_node bgsave checkpoint debug del_node getlog lastsave monitor", _ADMIN),
     **each("raft raft.as raft.as_ro raft.backup raft.shutdown role save sentinel", _ADMIN),
-    **each("bgrewriteaof raft.upgrade raft.versions replconf shutdown sync", _ADMIN),
+    **each("bgrewriteaof raft.state raft.upgrade raft.versions replconf shutdown sync", _ADMIN),
     **each("command raft.clock raft.end raft.once readonly readwrite wait", "connection"),
     **each("asking raft.groups raft.link", "connection"),
     **each("acl client cluster config function memory object pubsub script time", ""),

@@ -17,14 +17,15 @@
 - Security: tls_port, links (how nodes authenticate: "secret", "tls", both or "open"),
   links_unproven (ids of nodes admitted without proof).
 - Lists of ids: voters, learners (all non-voters), observers (learners that are never promoted).
-- members: dicts with nid, addr, role, up and contact_ms. A leader adds match, lag, state,
-  inflight_bytes (sent but not acknowledged) and queued_bytes (waiting on the link).
+- members: dicts with nid, addr, role, up and contact_ms. A leader adds match, lag (once known),
+  state, inflight_bytes (sent but not acknowledged) and queued_bytes (waiting on the link).
 - Reads served per level: reads_linearizable, reads_lease, reads_max-age, reads_local. A max-age
   read that needed a round counts as linearizable.
 - Digests: digests (the mode), digests_count (entries), digests_differing (ids), and the indexes up
   to which a majority or all voters agree: digests_agreed, digests_agreed_by_all.
 - Upgrades: level (agreed), level_known (by this release), and the handler names in commands_refused
   and versions_needed; see `serving.upgrades.versions`.
+- machines: dicts with the name, version and items of each typed machine.
 - clock_off_ms: how far this machine's clock is ahead of the cluster's.
 - wal: a dict of plain values, shown as wal_<name>.
 - tallies: call statistics by command. other_tallies covers calls that reached no handler; see
@@ -52,6 +53,7 @@ COMMANDS: Final = Commands("server")
 # Lines of the raft section, and the fact that each shows.
 _RAFT_LINES: Final = {
     "node_id": "nid",
+    "node_addr": "addr",
     "role": "role",
     "state": "state",
     "term": "term",
@@ -363,9 +365,10 @@ def _raft(node: Any, facts: Facts) -> list[tuple[str, Any]]:
     ):  # fmt: skip
         lines.append((f"raft_{name}", ",".join(facts.get(name, []))))
     others = [member for member in facts.get("members", []) if member["nid"] != facts.get("nid")]
-    for at, member in enumerate(others):
-        shown = ",".join(f"{name}={value}" for name, value in member.items())
-        lines.append((f"raft_peer{at}", shown))
+    for title, listed in (("peer", others), ("machine", facts.get("machines", []))):
+        for at, one in enumerate(listed):
+            shown = ",".join(f"{name}={value}" for name, value in one.items())
+            lines.append((f"raft_{title}{at}", shown))
     return lines
 
 
