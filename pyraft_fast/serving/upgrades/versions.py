@@ -41,6 +41,7 @@ from pyraft_fast.storage.small import read_small, write_small
 from pyraft_fast.worker.acl.users import DELETE as DELETE_USERS
 from pyraft_fast.worker.acl.users import SET as SET_USER
 from pyraft_fast.worker.acl.users import do_change as do_change_users
+from pyraft_fast.worker.admin.machine_state import summaries
 from pyraft_fast.worker.admin.shared_settings import SHARE, do_share
 from pyraft_fast.worker.data.agreement import (
     AGREE,
@@ -663,6 +664,7 @@ class Versions:
         return {
             "level": agreement.level,
             "level_known": LEVEL,
+            "machines": summaries(self.host),
             "commands_refused": refused[:NAMES_SHOWN],
             "versions_needed": [f"{key}/{self.used[key]}" for key in sorted(self.used)],
         }
