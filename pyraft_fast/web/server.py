@@ -5,12 +5,14 @@ millisecond. While the loop is busy, the last facts are shown with their age. Re
 in size, number and time, and only GET is served.
 
 If other machines can reach the port, the page and the metrics need a user who may call `INFO`.
-Probes are open to everybody and answer with a single line.
+Probes are open to everybody and answer with a single line. The state of a machine is stored data,
+so it needs a user who may read it, wherever the request comes from.
 """
 
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextlib
 import ipaddress
 import json
@@ -18,15 +20,16 @@ import socket
 import threading
 import time
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from importlib import resources
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
-from aiohttp import BasicAuth, hdrs, web
+from aiohttp import hdrs, web
 from aiohttp.web_protocol import RequestHandler
 
 from pyraft_fast.address import is_loopback
+from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.limits import (
     HTTP_CONNECTION_SECONDS_MAX,
@@ -42,7 +45,7 @@ ANSWER_SECONDS: Final = 1.0  # how long to wait for the serving loop
 FRESH_SECONDS: Final = 0.1  # requests share facts up to this age
 END_SECONDS: Final = 1.0  # for requests in progress when the node stops
 BUSY: Final = "the node is busy: a handler has run for more than a second"
-ANYBODY: Final = BasicAuth("default", "")
+PROXIED: Final = (hdrs.FORWARDED, hdrs.X_FORWARDED_FOR, "X-Real-IP")
 HEADERS: Final = {
     "Cache-Control": "no-store",
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; "
@@ -61,6 +64,16 @@ PAGE: Final = {
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
+class Login(NamedTuple):
+    """Who a request claims to come from."""
+
+    login: str
+    password: str
+
+
+ANYBODY: Final = Login("default", "")
+
+
 class Node(Protocol):
     """What the server needs from its node."""
 
@@ -77,6 +90,9 @@ class Node(Protocol):
 
     def may_look(self, name: str, password: str) -> bool:
         """Whether this user may see the facts."""
+
+    def submit(self, words: Sequence[Any]) -> Future:
+        """Run a command with all permissions."""
 
 
 class Web:
@@ -166,6 +182,7 @@ class Web:
             "/leader": self._leader,
             "/metrics": self._metrics,
             "/status.json": self._status,
+            "/state.json": self._state,
         }
         for path, handler in {**dict.fromkeys(PAGE, self._page), **routes}.items():
             application.router.add_get(path, handler)
@@ -197,15 +214,27 @@ class Web:
             return
         if not self._node.knows_users:
             raise web.HTTPServiceUnavailable(reason="the node is starting")
-        try:
-            given = BasicAuth.decode(request.headers.get(hdrs.AUTHORIZATION, ""), "utf-8")
-        except ValueError:
-            given = ANYBODY
+        given = _login_of(request)
         if not self._node.may_look(given.login, given.password):
-            raise web.HTTPUnauthorized(
-                reason="Log in as a user who may call INFO",
-                headers={hdrs.WWW_AUTHENTICATE: 'Basic realm="pyraft-fast", charset="UTF-8"'},
-            )
+            raise _log_in("Log in as a user who may call INFO")
+
+    async def _check_reader(self, request: web.Request, words: list[str]) -> None:
+        """Refuse a request unless its user may run the command.
+
+        A user without a password counts only on this machine, and only if clients need no TLS.
+        Otherwise this port could reveal what a firewall or a certificate protects on the other.
+        """
+        has_tls, given = (await self._needed())["tls_port"], _login_of(request)
+        if not self._node.knows_users:
+            raise web.HTTPServiceUnavailable(reason="the node is starting")
+        is_local = self._is_private and not any(name in request.headers for name in PROXIED)
+        if (has_tls or not is_local) and self._node.may_look(given.login, ""):
+            raise _log_in("Log in as a user who has a password")
+        if self._node.may_look(given.login, given.password):
+            verdict = await _answer(self._node.submit(["ACL", "DRYRUN", given.login, *words]))
+            if not isinstance(verdict, Exception) and verdict == "OK":
+                return
+        raise _log_in("Log in as a user who may call INFO, and RAFT.STATE for this machine")
 
     async def _page(self, request: web.Request) -> web.Response:
         body, kind = self._pages[request.path]
@@ -236,6 +265,18 @@ class Web:
         facts = await self._needed()
         text = json.dumps(status_of(facts, self._history), separators=(",", ":"))
         return web.Response(text=text, content_type="application/json")
+
+    async def _state(self, request: web.Request) -> web.Response:
+        query = request.query
+        words = ["RAFT.STATE", query.get("machine", "")]
+        if "field" in query:
+            words += [query["field"], "FROM", query.get("from", "0")]
+        await self._check_reader(request, words)
+        state = await _answer(self._node.submit(words))
+        if isinstance(state, Exception):
+            status = 400 if isinstance(state, CommandError) else 503
+            return web.Response(status=status, text=f"{state}\n")
+        return web.Response(text=state, content_type="application/json")
 
     # Facts
 
@@ -279,6 +320,21 @@ async def _answer(future: Future) -> Any:
     future.add_done_callback(tell)
     await done.wait()
     return future.value
+
+
+def _login_of(request: web.Request) -> Login:
+    """The user name and password of HTTP Basic authentication, or else the default user's."""
+    scheme, _, encoded = request.headers.get(hdrs.AUTHORIZATION, "").partition(" ")
+    try:
+        name, colon, password = base64.b64decode(encoded, validate=True).decode().partition(":")
+    except ValueError:
+        return ANYBODY
+    return Login(name, password) if colon and scheme.lower() == "basic" else ANYBODY
+
+
+def _log_in(reason: str) -> web.HTTPUnauthorized:
+    challenge = 'Basic realm="pyraft-fast", charset="UTF-8"'
+    return web.HTTPUnauthorized(reason=reason, headers={hdrs.WWW_AUTHENTICATE: challenge})
 
 
 def _probe(why_not: str) -> web.Response:

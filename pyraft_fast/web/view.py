@@ -10,6 +10,7 @@ from pyraft_fast.web.history import History
 
 DAY_SECONDS: Final = 86_400
 EXPIRY_WARNING_DAYS: Final = 14
+DOWN_MS: Final = 5000  # of silence, as in INFO
 
 
 def status_of(facts: Mapping[str, Any], history: History) -> dict[str, Any]:
@@ -30,6 +31,7 @@ def status_of(facts: Mapping[str, Any], history: History) -> dict[str, Any]:
         },
         "members": [_member(one, facts) for one in facts["members"]],
         "groups": facts.get("groups", []),
+        "machines": facts.get("machines", []),
         "voters": len(facts["voters"]),
         "log": {
             "committed": facts["commit_index"],
@@ -59,15 +61,22 @@ def status_of(facts: Mapping[str, Any], history: History) -> dict[str, Any]:
 
 def _member(member: Mapping[str, Any], facts: Mapping[str, Any]) -> dict[str, Any]:
     nid = member["nid"]
-    role = "learner" if member["role"] == "learner" else "follower"
+    role = "follower" if member["role"] == "voter" else member["role"]
     shown = {"id": nid, "address": member["addr"], "here": nid == facts["nid"]}
     if nid == facts["nid"]:
         shown["role"] = facts["role"]
         return shown
     shown["role"] = "leader" if nid == facts["leader_nid"] else role
+    if _is_down(member):
+        shown["role"] = "down"
     shown["silent"] = member.get("contact_ms", -1)
     shown["lag"] = member.get("lag", -1)  # only a leader knows
     return shown
+
+
+def _is_down(member: Mapping[str, Any]) -> bool:
+    """Whether the link to another member is closed, or has been silent for too long."""
+    return not member.get("up", True) or member.get("contact_ms", 0) > DOWN_MS
 
 
 def _warnings(facts: Mapping[str, Any]) -> list[str]:
@@ -82,9 +91,10 @@ def _warnings(facts: Mapping[str, Any]) -> list[str]:
         found.append("The last snapshot could not be written; the log says why.")
     if facts["digests_differing"]:
         found.append(f"Data differ on {', '.join(facts['digests_differing'])}.")
-    reached = facts.get("voters_reached", 0)
-    if reached and reached < len(facts["voters"]):
-        found.append(f"Only {reached} of {len(facts['voters'])} voters can be reached.")
+    down = [one["nid"] for one in facts["members"] if _is_down(one)]
+    if lost := set(down).intersection(facts["voters"]):
+        voters = len(facts["voters"])
+        found.append(f"Only {voters - len(lost)} of {voters} voters can be reached.")
     if 0 < 0.9 * facts["maxmemory"] < facts["used_memory"] and not facts["evicts"]:
         found.append("Memory use is close to maxmemory, where writes are refused.")
     silent = (one["group"] for one in facts.get("groups", ()) if not one["up"])

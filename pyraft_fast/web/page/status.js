@@ -111,7 +111,7 @@ function showFigures({ rates, clients, keys }) {
 }
 
 function memberRow(member) {
-  const isLate = member.silent > 5000 || member.silent === -1;
+  const isLate = member.role === "down";
   const cell = (text, className, of) => {
     const made = make("td", className, text);
     if (of) made.dataset.of = of;
@@ -119,11 +119,12 @@ function memberRow(member) {
   };
   const name = cell(member.id, "");
   if (member.here) name.append(make("span", "soft", " (this node)"));
-  let heardAgo = member.silent < 1000 ? "now" : `${lasting(member.silent / 1000)} ago`;
+  let heardAgo = member.silent < 1500 && !isLate ? "now" : `${lasting(Math.max(member.silent / 1000, 1))} ago`;
   if (member.silent === -1) heardAgo = "never";
+  const pill = { leader: "pill good", down: "pill bad" }[member.role] || "pill";
   return make(
     "tr", "", name,
-    make("td", "", make("span", member.role === "leader" ? "pill good" : "pill", member.role)),
+    make("td", "", make("span", pill, member.role)),
     cell(member.address, ""),
     member.here || member.lag === -1
       ? cell("", "number")
@@ -147,6 +148,97 @@ function showGroups({ groups }) {
     "tr", "", make("td", "", here ? `${group} (this node)` : `${group}`),
     make("td", "", up ? leader : "unreachable"), make("td", "number", count(slots)),
   )));
+}
+
+// Machines. Their state needs a permission of its own, so it is fetched only while one is open.
+
+const items = (number) => `${count(number)} item${number === 1 ? "" : "s"}`;
+const code = (value) => make("code", "", JSON.stringify(value));
+
+// Keeps the digits of an integer that a double cannot hold.
+function exact(key, value, context) {
+  const isRounded = Number.isInteger(value) && !Number.isSafeInteger(value);
+  return isRounded && context && JSON.rawJSON ? JSON.rawJSON(context.source) : value;
+}
+
+class MachineView {
+  constructor(name) {
+    this.name = name;
+    this.page = {}; // the field and offset that are shown, if not all fields are
+    this.isRefused = false; // asking again by itself would repeat the login prompt
+    this.text = "";
+    this.size = make("span", "soft");
+    this.body = make("div", "state");
+    this.element = make("details", "", make("summary", "", make("b", "", name), this.size), this.body);
+    this.element.addEventListener("toggle", () => this.turnTo({}));
+  }
+
+  turnTo(page) {
+    this.page = page;
+    this.isRefused = false;
+    this.refresh();
+  }
+
+  async refresh() {
+    if (!this.element.open || this.isRefused || this.asked === this.page) return;
+    const page = (this.asked = this.page);
+    try {
+      const answer = await fetch(`state.json?${new URLSearchParams({ machine: this.name, ...page })}`);
+      const text = await answer.text();
+      if (page !== this.page) return;
+      this.isRefused = answer.status === 401;
+      if (!answer.ok) throw new Error(text.trim());
+      if (text !== this.text) this.show(JSON.parse(text, exact).fields); // or a selection is lost
+      this.text = text;
+    } catch (error) {
+      this.text = "";
+      this.body.replaceChildren(make("p", "late", `${error.message}.`));
+    } finally {
+      if (this.asked === page) this.asked = null;
+    }
+  }
+
+  show(fields) {
+    const parts = Object.entries(fields).flatMap(([name, field]) => this.partsOf(name, field));
+    if (this.page.field) parts.push(this.button("All fields", {}));
+    this.body.replaceChildren(...parts);
+  }
+
+  partsOf(name, field) {
+    const title = make("h3", "", name, make("span", "soft", ` ${field.type}`));
+    if (!field.items) {
+      title.append(" = ", "value" in field ? code(field.value) : make("span", "soft", "(not set)"));
+      return [title];
+    }
+    title.append(make("span", "soft", `, ${items(field.count)}`));
+    const rows = field.items.map((pair) => make("tr", "", ...pair.map((one) => make("td", "", code(one)))));
+    const more = field.next ? [this.button("Next items", { field: name, from: field.next })] : [];
+    return [title, make("table", "", ...rows), ...more];
+  }
+
+  button(text, page) {
+    const made = make("button", "", text);
+    made.addEventListener("click", () => {
+      this.text = "";
+      this.turnTo(page);
+    });
+    return made;
+  }
+}
+
+const machineViews = new Map();
+
+function showMachines({ machines }) {
+  byId("programs").hidden = !machines.length;
+  for (const machine of machines) {
+    if (!machineViews.has(machine.name)) {
+      machineViews.set(machine.name, new MachineView(machine.name));
+      byId("machines").append(machineViews.get(machine.name).element);
+    }
+    const view = machineViews.get(machine.name);
+    view.size.textContent = ` version ${machine.version}, ${items(machine.items)}`;
+    view.refresh();
+  }
 }
 
 function showTimes({ times }) {
@@ -203,6 +295,7 @@ function show(status) {
   showFigures(status);
   showMembers(status);
   showGroups(status);
+  showMachines(status);
   showTimes(status);
   showStorage(status);
   showBusiest(status);
