@@ -12,46 +12,70 @@ from __future__ import annotations
 import argparse
 import gc
 import os
+import re
 import sys
 from collections.abc import Sequence
 
-from pyraft_fast.errors import ConfigError, RaftException, StorageError
+from pyraft_fast.errors import ConfigError, RaftException, StartError, StorageError
 
 GC_THRESHOLDS = (20_000, 50, 100)  # one pipeline creates thousands of lists and tuples
-RUN_HELP = """\
-  pyraft-fast -a 127.0.0.1:5010 -i 1
-  pyraft-fast -a 127.0.0.1:5010 -i 1 -e 2/127.0.0.1:5020,3/127.0.0.1:5030
-  pyraft-fast dump FILE        print a log or snapshot file as readable lines
-  pyraft-fast replay FOLDER --program my_node.py
-                               run the log of a node through changed handlers, before they are
-                               deployed, and list what they would do differently
-  pyraft-fast backup ADDRESS FILE
-                               write all data of a running cluster, as of one moment, to a file
-  pyraft-fast restore FILE     start a new cluster from a backup, on a node without data
-  pyraft-fast import redis://HOST:PORT --to ADDRESS
-                               copy from Redis or Valkey, or from one of its files, into a cluster
-  pyraft-fast rebalance ADDRESS
-                               spread the slots evenly over the groups of a cluster
-  pyraft-fast versions ADDRESS [--program my_node.py]
-                               show the versions of a cluster, and what a program would do to it
-  pyraft-fast bench            measure nodes beside redis-server and other peers on this machine
-  pyraft-fast recover          turn a survivor into a one-node cluster if a majority is lost for
-                               good (see pyraft-fast recover --help)
+USAGE = """\
+%(prog)s COMMAND [...]    run a command; each has its own --help
+       %(prog)s [FLAG ...]       start a node (on 127.0.0.1:5010, unless -a says otherwise)"""
+DESCRIPTION = """\
+A replicated, linearizable state machine that speaks the Redis protocol.
+
+try it out:
+  dev [program.py]    run a cluster of three in this terminal
+  status [ADDRESS]    show the members, the leader, groups and machines
+  state MACHINE       show the state of a typed machine
+  bench               measure nodes beside redis-server on this machine
+
+move data:
+  backup              write all data of a running cluster to a file
+  restore             start a new cluster from a backup
+  import              copy from Redis, Valkey or their files, --to a cluster
+  rebalance           spread the slots evenly over the groups
+
+upgrade and repair:
+  versions            show a cluster's versions, and what a --program would change
+  replay              run a node's log through changed handlers, and compare
+  recover             carry on with a survivor if a majority is lost for good
+  dump                print a log or snapshot file as readable lines
+
+start one node of three:
+  pyraft-fast -i 1 -a 127.0.0.1:5010 --dir n1 -e 2/127.0.0.1:5020,3/127.0.0.1:5030
 """
+PORT_IN_USE = re.compile(r"port \d+ \(for (clients|other nodes)\) on \S+ is in use")
+NEXT_PORT = ". Each node also uses its port + 1, so keep nodes at least 2 apart"
+# What people try first, and what they are looking for.
+SYNONYMS = {
+    **dict.fromkeys(("start", "run", "serve", "server", "up", "cluster", "demo"), "dev"),
+    **dict.fromkeys(("info", "health", "members", "nodes", "ps"), "status"),
+    **dict.fromkeys(("show", "inspect", "get"), "state"),
+    "export": "backup",
+    "benchmark": "bench",
+    "migrate": "import",
+    "version": "--version",
+}
 
 
 def run_node(argv: Sequence[str]) -> int:
     """Start a node from its flags and wait until it has stopped."""
+    from pyraft_fast.flags import LOCAL_ADDRESS, REDIS_FLAGS, Parser
     from pyraft_fast.raft import node_of, parse_default_args
 
-    parser = argparse.ArgumentParser(
+    parser = Parser(
         prog="pyraft-fast",
-        description="A replicated, linearizable state machine that speaks the Redis protocol.",
-        epilog=RUN_HELP,
+        usage=USAGE,
+        description=DESCRIPTION,
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
+        advice=REDIS_FLAGS,
     )
-    args = parse_default_args(parser, argv)
+    # A member of a cluster must say where it is. A later -a overrides the default.
+    is_member = any(word.startswith("-e") for word in argv)
+    args = parse_default_args(parser, argv if is_member else ["-a", LOCAL_ADDRESS, *argv])
     if args.raft_group_count > 1 and args.raft_group_number is None:
         from pyraft_fast.sharding.launcher import launch
 
@@ -60,14 +84,20 @@ def run_node(argv: Sequence[str]) -> int:
     gc.collect()
     gc.freeze()  # startup objects live forever, and commands create no cycles
     gc.set_threshold(*GC_THRESHOLDS)
-    return node.run()
+    try:
+        return node.run()
+    except StartError as error:
+        if PORT_IN_USE.match(str(error)):
+            raise StartError(f"{error}{NEXT_PORT}") from None
+        raise
 
 
 def dump_files(argv: Sequence[str]) -> int:
     """Print a node's files, one record per line."""
+    from pyraft_fast.flags import Parser
     from pyraft_fast.storage.dump import lines
 
-    parser = argparse.ArgumentParser(prog="pyraft-fast dump", description=dump_files.__doc__)
+    parser = Parser(prog="pyraft-fast dump", description=dump_files.__doc__)
     parser.add_argument("file", nargs="+", help="a raft_*.log or raft_*.dat file")
     for name in parser.parse_args(argv).file:
         for line in lines(name):
@@ -148,24 +178,62 @@ def versions(argv: Sequence[str]) -> int:
     return run(argv, sys.stdout, sys.stderr)
 
 
+def dev(argv: Sequence[str]) -> int:
+    """Run a cluster in this terminal; see `console.dev`."""
+    from pyraft_fast.console.dev import run
+
+    return run(argv, sys.stdout)
+
+
+def status(argv: Sequence[str]) -> int:
+    """Show the members of a running cluster; see `console.status`."""
+    from pyraft_fast.console.status import run
+
+    return run(argv, sys.stdout)
+
+
+def state(argv: Sequence[str]) -> int:
+    """Show the state of a machine; see `console.state`."""
+    from pyraft_fast.console.state import run
+
+    return run(argv, sys.stdout)
+
+
 COMMANDS = {
-    "backup": backup, "bench": bench, "dump": dump_files, "import": import_data,
+    "backup": backup, "bench": bench, "dev": dev, "dump": dump_files, "import": import_data,
     "rebalance": rebalance, "recover": recover_node, "replay": replay, "restore": restore,
-    "versions": versions,
+    "state": state, "status": status, "versions": versions,
 }  # fmt: skip
+
+
+def _no_command(word: str) -> ConfigError:
+    """The error for a first argument that is neither a command nor a flag."""
+    from pyraft_fast.flags import LOCAL_ADDRESS, suggestion
+
+    if word.endswith(".py"):
+        hint = f"; to run a cluster of this program, use `pyraft-fast dev {word}`"
+    elif word.endswith(".conf"):
+        hint = "; a node reads no configuration file, so give its settings as flags (see --help)"
+    elif re.fullmatch(r"([\w.]*:)?\d+", word):
+        hint = f"; to start a node there, use -a, as in -a {LOCAL_ADDRESS}"
+    elif word in SYNONYMS:
+        hint = f"; did you mean {SYNONYMS[word]}?"
+        hint += " One node starts without a command." if SYNONYMS[word] == "dev" else ""
+    else:
+        hint = suggestion(word, COMMANDS) or f"; the commands are {', '.join(COMMANDS)}"
+    return ConfigError(f"{word!r} is not a command{hint}")
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Entry point of the console script; returns the exit status."""
     words = list(sys.argv[1:] if argv is None else argv)
     try:
+        if words[:1] == ["help"]:
+            words = [*words[1:2], "--help"]
         if words and words[0] in COMMANDS:
             return COMMANDS[words[0]](words[1:])
         if words and not words[0].startswith("-"):
-            raise ConfigError(
-                f"{words[0]!r} is not a command; the commands are {', '.join(COMMANDS)}. To start "
-                "a node, give only flags, such as -a 127.0.0.1:5010 (see pyraft-fast --help)"
-            )
+            raise _no_command(words[0])
         return run_node(words)
     except RaftException as error:
         if sys.stderr is not None:  # it may be closed

@@ -24,7 +24,7 @@ from types import ModuleType
 from typing import Any
 
 from pyraft_fast import common
-from pyraft_fast.address import GuessedAddress, is_loopback, parse_ensemble
+from pyraft_fast.address import GuessedAddress, is_loopback, parse_address, parse_ensemble
 from pyraft_fast.common import (
     CONF_LOG_FILE_MAX,
     CONF_LOG_MAX,
@@ -41,6 +41,7 @@ from pyraft_fast.common import (
     intcast,
 )
 from pyraft_fast.errors import ConfigError
+from pyraft_fast.flags import REDIS_FLAGS, Parser
 from pyraft_fast.limits import MIB
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.node import RaftNode
@@ -90,6 +91,18 @@ VARIABLES = {
     "PYRAFT_FAST_TLS_KEY_FILE_PASS": ("tls_key_file_pass", "tls_key_pass_file"),
     "PYRAFT_FAST_CLUSTER_SECRET": ("cluster_secret", "cluster_secret_file"),
 }
+# The sections of --help, and how the flags in each begin. The last one takes all other flags.
+SECTIONS = {
+    "the node and its cluster": ("-i", "-a", "-e", "-o", "-l", "--dir", "--bind", "--expect",
+                                 "--observer", "--replace-"),
+    "consistency and timing": ("--reads", "--fsync", "--digests", "--heartbeat-", "--election-",
+                               "--log-max"),
+    "clients and memory": ("--timeout", "--max", "--notify-", "--databases", "--sentinel-"),
+    "logging and monitoring": ("-log", "--http", "--slowlog-", "--latency-"),
+    "security": ("--requirepass", "--protected", "--tls-", "--cluster-secret", "--accept-unproven"),
+    "several groups": ("--group",),
+    "other flags": ("-",),
+}  # fmt: skip
 LOG_FILE_BYTES = 1 * MIB
 LOG_FILES_KEPT = 10
 
@@ -113,32 +126,38 @@ def add_default_flags(parser: argparse.ArgumentParser) -> None:
     A program that already uses a flag for something else keeps it. The setting is then listed in
     `left_out` of the parsed arguments.
     """
-    own = parser.add_argument_group("node")
+    groups = {title: parser.add_argument_group(title) for title in SECTIONS}
+
+    def section(flag: str) -> Any:
+        starts = ((len(one), title) for title in SECTIONS for one in SECTIONS[title]
+                  if flag.startswith(one))  # fmt: skip
+        return groups[max(starts)[1]]
+
     left_out = []
     for name, setting in SETTINGS.items():
         try:
-            _add_flag(own, name, setting)
+            _add_flag(section(setting.flag), name, setting)
         except argparse.ArgumentError:
             if not setting.flag.startswith("--"):
                 raise
             left_out.append(name)
-    own.add_argument(
+    section("-l").add_argument(
         "-l",
         dest="load",
         metavar="FILE",
         help="start a new cluster from this backup; ignored by nodes that already have files",
     )
-    own.add_argument(
+    section("-loglevel").add_argument(
         "-loglevel",
         choices=list(LOG_LEVELS),
         default="info",
         metavar="LEVEL",
         help=f"{', '.join(LOG_LEVELS)} (default: info)",
     )
-    own.add_argument(
+    section("-logfile").add_argument(
         "-logfile", metavar="FILE", help="also log to this file (keeps 10 files of 1 MiB)"
     )
-    own.add_argument(
+    section("--version").add_argument(
         "--version",
         action="version",
         version=f"pyraft-fast {VERSION}",
@@ -203,8 +222,22 @@ def parse_default_args(
             "to let other machines reach it, give an address with -a IP:PORT",
             args.addr,
         )
+    _warn_of_neighbours(checked)
     args.addr = str(args.addr)
     return args
+
+
+def _warn_of_neighbours(settings: Settings) -> None:
+    """Warn if two listed nodes would need the same port."""
+    listed = {parse_address(one) for one in (settings.addr, *(at for _, at in settings.others))}
+    for one in sorted(listed):
+        if one.port and (above := one._replace(port=one.port + 1)) in listed:
+            logging.getLogger(__name__).warning(
+                "%s and %s cannot both run, because a node also uses its port + 1 for other "
+                "nodes; choose ports further apart, such as %d and %d",
+                one, above, one.port, one.port + 10,
+            )  # fmt: skip
+            return
 
 
 class LineFormatter(logging.Formatter):
@@ -290,8 +323,11 @@ def make_default_node(
     variable with the flags: NODE="-i 1 -a 127.0.0.1:5010".
     """
     if parser is None:
-        parser = argparse.ArgumentParser(
-            prog=variable, description="A node of a replicated Redis-like store."
+        parser = Parser(
+            prog=variable,
+            usage="%(prog)s -a IP:PORT [-i ID] [-e LIST] [--dir FOLDER] [FLAG ...]",
+            description="A node of a replicated Redis-like store.",
+            advice=REDIS_FLAGS,
         )
     if variable is not None:
         argv = _flags_in(variable)

@@ -20,6 +20,7 @@ from pyraft_fast.address import check_nid, parse_address
 from pyraft_fast.consensus import rescue
 from pyraft_fast.consensus.rescue import Survivor
 from pyraft_fast.errors import ConfigError, StartError
+from pyraft_fast.flags import Parser
 from pyraft_fast.storage.lock import lock_folder
 
 DESCRIPTION: Final = """\
@@ -78,7 +79,7 @@ def run(argv: Sequence[str], out: TextIO, terminal: TextIO | None = None) -> int
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
+    parser = Parser(
         prog="pyraft-fast recover",
         description=DESCRIPTION,
         epilog=EPILOG,

@@ -11,10 +11,10 @@ from typing import Any, Final, TextIO
 
 from pyraft_fast.client.threads import Client
 from pyraft_fast.errors import RaftException
+from pyraft_fast.flags import Parser
 from pyraft_fast.moving.backup import fetch, write_file
 from pyraft_fast.moving.connecting import (
     ADDRESS_HELP,
-    Parser,
     add_client_flags,
     client_options,
     explained,

@@ -26,6 +26,7 @@ LAW: dict[str, set[str]] = {
     "future": {"errors"},
     "common": {"errors", "future"},
     "settings": {"errors", "limits", "address", "passwords", "read_level", "common"},
+    "flags": {"settings"},
     "compiled": set(),
     "security": {"errors", "limits", "passwords", "settings"},
     "core": {"errors", "limits", "compiled", "_entry", "_quorum", "_wire"},
@@ -60,21 +61,24 @@ LAW: dict[str, set[str]] = {
     "embedding": {"future", "life", "serving"},
     "node": GROUND
     | {"client", "future", "embedding", "log", "machines", "peer", "serving", "tasks", "worker"},
-    "raft": GROUND | {"common", "machines", "node", "storage", "worker"},
+    "raft": GROUND | {"common", "flags", "machines", "node", "storage", "worker"},
     "log": GROUND | {"future", "storage", "_entry"},
     "resp": {"protocol"},
-    "recover": GROUND | {"consensus", "storage"},
+    "recover": GROUND | {"consensus", "flags", "storage"},
     "moving": GROUND  # drives clusters from outside, but for `restore`
-    | {"client", "rdb", "serving", "sharding", "storage", "worker", "_rdb", "_resp", "_routing"},
-    "bench": {"errors", "version", "raft"},  # drives programs from outside
+    | {"client", "flags", "rdb", "serving", "sharding", "storage", "worker"}
+    | {"_rdb", "_resp", "_routing"},
+    "console": GROUND | {"client", "flags", "moving", "sharding", "worker", "_resp"},
+    "bench": {"errors", "flags", "version", "raft"},  # drives programs from outside
     "replay": GROUND
-    | {"machines", "node", "serving", "storage", "worker", "_digest", "_entry", "_resp"},
+    | {"flags", "machines", "node", "serving", "storage", "worker", "_digest", "_entry", "_resp"},
     "testing": GROUND  # for tests of programs: nothing imports it
     | {"client", "future", "log", "machines", "node", "replay", "serving", "storage", "worker"}
     | {"_entry"},
-    "versions": {"client", "errors", "moving", "replay"},
+    "versions": {"client", "errors", "flags", "moving", "replay"},
     "cli": GROUND
-    | {"bench", "moving", "raft", "recover", "replay", "sharding", "storage", "versions"},
+    | {"bench", "console", "flags", "moving", "raft", "recover", "replay", "sharding", "storage"}
+    | {"versions"},
     "run_raft": {"cli"},
     "__main__": {"cli"},
     "__init__": GROUND | {"future", "machines", "node", "raft", "resp", "protocol"},

@@ -48,6 +48,7 @@ sys.exit(not os.path.exists(os.path.join(sysconfig.get_paths()["include"], "Pyth
 if [ "$purpose" = test ]; then
     command -v redis-server >/dev/null 2>&1 || need redis-server redis-server
     command -v redis-benchmark >/dev/null 2>&1 || need "redis-benchmark and redis-cli" redis-tools
+    [ -z "${PYRAFT_FAST_TEST_LONG:-}" ] || command -v chromium >/dev/null 2>&1 || need chromium chromium
 fi
 
 if [ -n "$missing" ]; then

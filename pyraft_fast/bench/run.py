@@ -26,6 +26,7 @@ from pyraft_fast.bench.model import Results
 from pyraft_fast.bench.runner import Runner
 from pyraft_fast.bench.scenes import SCENES, STARTS
 from pyraft_fast.bench.suites import FOREIGN, LEVELS, SUITES, Level, Suite, server, suite
+from pyraft_fast.flags import Parser
 
 BAR = 24
 OPEN_FILES = 12_000  # for 10,000 blocked clients; shells default to 1024
@@ -219,7 +220,7 @@ def _above_zero(kind: type) -> Any:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
+    parser = Parser(
         prog="pyraft-fast bench",
         description="Compare pyraft-fast with redis-server and other installed servers.",
         epilog=EPILOG.format(suites=", ".join(SUITES), scenes=", ".join(SCENES)),

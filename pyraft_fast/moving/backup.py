@@ -18,10 +18,10 @@ from typing import Final, TextIO
 
 from pyraft_fast.client.threads import Client
 from pyraft_fast.errors import ConfigError, RaftException, StorageError
+from pyraft_fast.flags import Parser
 from pyraft_fast.limits import MIB
 from pyraft_fast.moving.connecting import (
     ADDRESS_HELP,
-    Parser,
     add_client_flags,
     client_options,
     explained,

@@ -6,7 +6,7 @@ import argparse
 import contextlib
 import re
 from collections.abc import Iterator
-from typing import Any, Final, NoReturn
+from typing import Any, Final
 
 from pyraft_fast.client.addresses import read_members
 from pyraft_fast.errors import ConfigError, NoAuth
@@ -17,15 +17,6 @@ ADDRESS_HELP: Final = (
     "a node of the cluster, or several: HOST:PORT,HOST:PORT; with TLS "
     "rediss://HOST:PORT?ssl_ca_certs=FILE"
 )
-
-
-class Parser(argparse.ArgumentParser):
-    """An argument parser that keeps passwords out of its error messages."""
-
-    def error(self, message: str) -> NoReturn:
-        if message.startswith("unrecognized arguments"):  # such as redis-cli's `-a PASSWORD`
-            message = "unrecognized arguments (not shown, since they may contain a password)"
-        super().error(message)
 
 
 def redacted(argument: str) -> str:

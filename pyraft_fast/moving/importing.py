@@ -10,9 +10,9 @@ from types import FrameType
 from typing import Final, TextIO
 
 from pyraft_fast.errors import ConfigError
+from pyraft_fast.flags import Parser
 from pyraft_fast.moving.connecting import (
     ADDRESS_HELP,
-    Parser,
     add_client_flags,
     client_options,
     explained,

@@ -10,10 +10,10 @@ from typing import Any, Final, NamedTuple, TextIO
 
 from pyraft_fast.client.threads import Client
 from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.flags import Parser
 from pyraft_fast.limits import SLOTS
 from pyraft_fast.moving.connecting import (
     ADDRESS_HELP,
-    Parser,
     add_client_flags,
     client_options,
     explained,

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, TextIO
 
 from pyraft_fast.errors import RaftException
+from pyraft_fast.flags import Parser
 from pyraft_fast.replay.judging import with_program, with_snapshot
 from pyraft_fast.replay.past import Past
 from pyraft_fast.replay.report import lines
@@ -51,7 +52,7 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
+    parser = Parser(
         prog="pyraft-fast replay",
         description=DESCRIPTION,
         epilog=EPILOG,

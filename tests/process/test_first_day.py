@@ -183,8 +183,8 @@ def test_a_folder_relative_to_one_that_is_gone_is_refused(
     ("words", "said"),
     [
         (
-            ["start"],
-            "'start' is not a command; the commands are backup, bench, dump, import, rebalance, ",
+            ["fly"],
+            "'fly' is not a command; the commands are backup, bench, dev, dump, import, ",
         ),
         (["-a", "127.0.0.1:5010", "--log-max", "0"], "--log-max: '0' is not a number"),
         (["-a", "127.0.0.1:5010", "--requirepass", ""], "--requirepass: the password is empty"),

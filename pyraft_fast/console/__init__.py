@@ -1,0 +1,1 @@
+"""The commands for trying out and looking at a cluster: `dev`, `status` and `state`."""

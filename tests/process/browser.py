@@ -1,0 +1,85 @@
+"""Drives a headless Chromium through its DevTools protocol, over a pair of pipes."""
+
+from __future__ import annotations
+
+import base64
+import json
+import os
+import shutil
+import signal
+import subprocess
+from pathlib import Path
+from typing import Any, Final
+
+FLAGS: Final = (
+    "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-sync",
+    "--disable-background-networking", "--disable-component-update", "--remote-debugging-pipe",
+)  # fmt: skip
+
+
+class Browser:
+    """One tab. `errors` collects uncaught exceptions and violations of the security policy."""
+
+    def __init__(self, profile: Path) -> None:
+        program = shutil.which("chromium")
+        assert program is not None, "chromium is not installed"
+        flags = [*FLAGS, f"--user-data-dir={profile}"]
+        flags += ["--no-sandbox"] if os.geteuid() == 0 else []  # it does not start as root without
+        self._process = subprocess.Popen(
+            ["sh", "-c", 'exec "$@" 3<&0 4>&1 >/dev/null 2>&1 </dev/null', "sh", program, *flags],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0, start_new_session=True,
+        )  # fmt: skip
+        self._unread = b""
+        self._session: dict[str, str] = {}
+        self.errors: list[Any] = []
+
+    def __enter__(self) -> Browser:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        os.killpg(self._process.pid, signal.SIGKILL)
+        self._process.communicate()
+
+    def open(self, url: str) -> None:
+        tab = self.call("Target.createTarget", url="about:blank")
+        self._session = self.call("Target.attachToTarget", flatten=True, **tab)
+        self.call("Runtime.enable")
+        self.call("Log.enable")
+        self.call("Page.navigate", url=url)
+
+    def call(self, method: str, **params: Any) -> Any:
+        assert self._process.stdin is not None
+        request = {"id": 1, "method": method, "params": params, **self._session}
+        self._process.stdin.write(json.dumps(request).encode() + b"\0")
+        while "id" not in (message := self._receive()):
+            is_violation = message["params"].get("entry", {}).get("source") == "security"
+            if is_violation or message["method"] == "Runtime.exceptionThrown":
+                self.errors.append(message["params"])
+        return message["result"]
+
+    def _receive(self) -> Any:
+        assert self._process.stdout is not None
+        while b"\0" not in self._unread:
+            data = self._process.stdout.read(1 << 20)
+            assert data, "chromium has ended"
+            self._unread += data
+        message, _, self._unread = self._unread.partition(b"\0")
+        return json.loads(message)
+
+    def evaluate(self, code: str) -> Any:
+        return self.call("Runtime.evaluate", expression=code)["result"].get("value")
+
+    def text(self, selector: str) -> str:
+        """The visible text of an element, or "" if there is none."""
+        return str(self.evaluate(f"document.querySelector({selector!r})?.innerText") or "")
+
+    def click(self, selector: str) -> None:
+        assert self.evaluate(f"(document.querySelector({selector!r}).click(), true)") is True
+
+    def screenshot(self, path: Path, width: int = 1080) -> None:
+        """Save the whole page as a PNG file."""
+        metrics = {"width": width, "deviceScaleFactor": 1, "mobile": False}
+        self.call("Emulation.setDeviceMetricsOverride", height=600, **metrics)
+        height = self.evaluate("document.documentElement.scrollHeight")
+        self.call("Emulation.setDeviceMetricsOverride", height=height, **metrics)
+        path.write_bytes(base64.b64decode(self.call("Page.captureScreenshot")["data"]))

@@ -1,0 +1,224 @@
+"""The first minutes: `pyraft-fast dev`, `status` and `state`, and the status page in a browser."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import io
+import json
+import re
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyraft_fast import cli
+from pyraft_fast.client import Client
+from pyraft_fast.console.members import PORT_STEP, free_port
+from tests.process.browser import Browser
+from tests.process.cluster import LOOPBACK, WAIT_SECONDS, Node, claim, eventually, ports
+from tests.process.cluster import free_port as spare_port
+from tests.process.test_http import ask
+
+PROGRAM = """
+from dataclasses import dataclass
+from pyraft_fast import Machine, raft, write
+
+@dataclass
+class Order:
+    item: str
+    is_paid: bool = False
+
+class Orders(Machine):
+    orders: dict[int, Order]
+    last: int = 0
+
+    @write
+    def add(self, item: str, count: int = 1) -> None:
+        for _ in range(count):
+            self.last += 1
+            self.orders[self.last] = Order(item)
+
+raise SystemExit(raft.make_default_node(machines=[Orders]).run())
+"""
+
+
+def command(*words: object) -> tuple[int, str]:
+    """Run a command in this process, and return its exit status and output."""
+    out = io.StringIO()
+    with contextlib.redirect_stdout(out), contextlib.redirect_stderr(out):
+        return cli.main([str(word) for word in words]), out.getvalue()
+
+
+class Dev:
+    """A running `pyraft-fast dev`."""
+
+    def __init__(self, folder: Path, *words: str) -> None:
+        first = spare_port()
+        while not all(map(_is_free, range(first + PORT_STEP, first + 3 * PORT_STEP, PORT_STEP))):
+            first = spare_port()
+        self.ports = [first + PORT_STEP * number for number in range(3)]
+        for port in self.ports[1:]:
+            claim(port)
+        (folder / "orders.py").write_text(PROGRAM)
+        self._log = folder / "output"
+        with self._log.open("wb") as log:
+            self.process = subprocess.Popen(
+                [sys.executable, "-m", "pyraft_fast", "dev", "--port", str(first), *words],
+                cwd=folder, stdin=subprocess.PIPE, stdout=log, stderr=log, bufsize=0,
+            )  # fmt: skip
+
+    def __enter__(self) -> Dev:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.process.terminate()
+        self.process.communicate(timeout=WAIT_SECONDS)
+
+    def text(self) -> str:
+        return self._log.read_text()
+
+    def pages(self) -> list[str]:
+        eventually(lambda: "Ctrl-C stops" in self.text(), what=self.text)
+        return re.findall(r"status page (http\S+)", self.text())
+
+    def type(self, key: str) -> None:
+        assert self.process.stdin is not None
+        self.process.stdin.write(f"{key}\n".encode())
+
+    def status(self, port: int, expected: int) -> Any:
+        def look() -> Any:
+            status, text = command("status", port, "--json")
+            return status == expected and json.loads(text)
+
+        return eventually(look, what=self.text)
+
+
+def _is_free(port: int) -> bool:
+    return port + 1 in ports() and bool(free_port(port) and free_port(port + 1))
+
+
+def test_a_program_runs_as_a_cluster_that_survives_its_leader(tmp_path: Path) -> None:
+    with Dev(tmp_path, "orders.py") as dev:
+        assert len(dev.pages()) == 3
+        with Client(f":{dev.ports[0]}") as client:
+            client.command("orders.add", "pen", 120)
+        old = dev.status(dev.ports[0], 0)["leader"]
+        survivor = dev.ports[int(old) % 3]
+
+        dev.type("k")
+        eventually(lambda: dev.status(survivor, 3)["leader"] != old)
+        status = dev.status(survivor, 3)
+        assert [(m["id"], m["lag"]) for m in status["members"] if m["state"] == "down"] == [
+            (old, None)
+        ]
+        assert re.search(r"\norders +1 +120\n", command("status", survivor)[1])
+        shown = command("state", "orders", "orders", "-a", survivor)[1].splitlines()
+        assert len(shown) == 121 and shown[-1] == '  120: {"item": "pen", "is_paid": false}'
+        assert "last: int = 120" in command("state", "orders", "-a", survivor)[1]
+        assert command("state", "orders", "orders", 0, "-a", survivor)[0] == 1
+
+        dev.type("r")
+        dev.status(survivor, 0)
+        eventually(lambda: all(f"node {n} | " in dev.text() for n in (1, 2, 3)), what=dev.text)
+        dev.process.send_signal(signal.SIGINT)
+        assert dev.process.wait(WAIT_SECONDS) == 0
+        assert all(map(free_port, dev.ports))
+        assert command("status", survivor)[0] == 1
+        assert sorted(path.name for path in tmp_path.iterdir()) == ["orders.py", "output"]
+
+
+def test_a_program_that_fails_at_its_start_ends_everything(tmp_path: Path) -> None:
+    script = "import os, sys; sys.exit(f'{n} got ' + os.environ['NODE'])"
+    with Dev(tmp_path, "--nodes", "1", sys.executable, "-c", script) as dev:
+        assert dev.process.wait(WAIT_SECONDS) == 1
+        assert f"node 1 | 1 got -i 1 -a {LOOPBACK}:{dev.ports[0]} " in dev.text()
+        assert "node 1 ended with status 1 while starting" in dev.text()
+
+
+def test_no_node_starts_if_one_of_the_ports_is_taken() -> None:
+    port = spare_port()
+    with socket.create_server((LOOPBACK, port + 1)):
+        status, text = command("dev", "--port", port)
+    assert status == 1 and f"port {port + 1} on {LOOPBACK} is not available" in text
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[tuple[Node, int]]:
+    """One node with the machine, and its HTTP port."""
+    (tmp_path / "orders.py").write_text(PROGRAM)
+    node = Node("1", tmp_path / "n1", program=[str(tmp_path / "orders.py")])
+    port = spare_port()
+    try:
+        node.start("--http", f":{port}")
+        eventually(lambda: ask(port, "/readyz")[0] == 200, what=node.text)
+        yield node, port
+    finally:
+        node.cleanup()
+
+
+def test_only_users_who_may_read_a_machine_see_its_state(shop: tuple[Node, int]) -> None:
+    node, port = shop
+    client = node.client()
+    client.execute_command("orders.add", "a secret")
+
+    def look(login: str = "", **headers: str) -> int:
+        if login:
+            headers["Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
+        status, text, _ = ask(port, "/state.json?machine=orders", **headers)
+        assert ("a secret" in text) == (status == 200)
+        return status
+
+    assert look() == 200
+    assert look(Forwarded="for=192.0.2.1") == 401
+    assert "a secret" not in ask(port, "/status.json")[1]
+    users = {
+        "reader": "+info +raft.state %R~orders", "elsewhere": "+info +raft.state ~other",
+        "caller": "+info +@orders +@read ~*", "default": "",
+    }  # fmt: skip
+    for name, rules in users.items():
+        client.execute_command("ACL", "SETUSER", name, "on", ">word", *rules.split())
+    refused = ("", "reader:wrong", "elsewhere:word", "caller:word")
+    assert [look(login) for login in refused] == [401] * 4
+    assert look("reader:word") == look("reader:word", Forwarded="for=192.0.2.1") == 200
+
+    def state(login: str) -> tuple[int, str]:
+        return command("state", "orders", "-a", f"redis://{login}@{node.addr}")
+
+    assert "a secret" in state("reader:word")[1]
+    assert "NOPERM" in state("elsewhere:word")[1] and "NOPERM" in state("caller:word")[1]
+    assert "rejected the user name or password" in state("reader:wrong")[1]
+    assert "asks for a password" in command("status", node.addr)[1]
+
+
+@pytest.mark.long
+def test_the_page_shows_state_and_a_dead_member_in_a_browser(tmp_path: Path) -> None:
+    with Dev(tmp_path, "orders.py") as dev, Browser(tmp_path / "profile") as browser:
+        pages = dev.pages()
+        with Client(f":{dev.ports[0]}") as client:
+            client.command("orders.add", "<img src=x>", 120)
+        old = int(dev.status(dev.ports[0], 0)["leader"])
+        browser.open(pages[old % 3])
+
+        def shows(selector: str, text: str) -> None:
+            eventually(lambda: text in browser.text(selector), what=lambda: browser.text("body"))
+
+        shows("#members", "leader")
+        shows("#machines", "orders version 1, 120 items")
+        browser.click("#machines summary")
+        shows("#machines td:last-child", '{"item":"<img src=x>","is_paid":false}')
+        browser.click("#machines button")
+        shows("#machines tr:last-child", "110")
+
+        dev.type(str(old))
+        shows(f"#members tr:nth-child({old})", "down")
+        assert "now" not in browser.text(f"#members tr:nth-child({old})")
+        shows("#warnings", "Only 2 of 3 voters")
+        dev.type(str(old % 3 + 1))
+        shows("#lost", "This node cannot be reached")
+        assert browser.errors == []
