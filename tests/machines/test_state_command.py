@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+from collections import Counter, deque
 from collections.abc import Iterator
 from datetime import date
 from typing import Any
 
 import pytest
+from pydantic import BaseModel
 
 from pyraft_fast import Machine, write
 from pyraft_fast.errors import CommandError
@@ -75,3 +77,28 @@ def test_large_values_are_cut_and_end_a_page_early(cluster: Cluster) -> None:
 def test_a_mistake_is_named(cluster: Cluster, words: str, error: str) -> None:
     with pytest.raises(CommandError, match=error):
         cluster.command("raft.state", *words.split())
+
+
+class Visit(BaseModel):
+    guest: str
+    nights: int = 1
+
+
+class Hotel(Machine):
+    visits: deque[Visit]
+    guests: Counter[str]
+    count = 0
+
+    @write
+    def visit(self, guest: str) -> None:
+        self.visits.append(Visit(guest=guest))
+        self.guests[guest] += 1
+        self.count += 1
+
+
+def test_models_containers_and_fields_without_annotation_are_shown() -> None:
+    with Cluster(Hotel) as cluster:
+        cluster[Hotel].visit("ada")
+        fields = json.loads(cluster.command("raft.state", "hotel"))["fields"]
+    assert fields["visits"]["value"] == [{"guest": "ada", "nights": 1}]
+    assert (fields["guests"]["items"], fields["count"]["value"]) == ([["ada", 1]], 1)

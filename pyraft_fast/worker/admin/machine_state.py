@@ -24,6 +24,7 @@ OVERVIEW_ITEMS: Final = 10  # of each dict, when all fields are shown
 PAGE_ITEMS: Final = 100
 PAGE_BYTES: Final = 256 * KIB  # a page ends early after this much
 VALUE_BYTES_MAX: Final = 64 * KIB  # longer values are cut
+GIVEN: Final = "@given"  # in a pydantic model, the codec's note of which fields were set
 
 
 def summaries(node: Any) -> list[dict[str, Any]]:
@@ -60,7 +61,8 @@ def do_state(node: Any, words: Words) -> str:
         known = ", ".join(sorted(lineages)) or "none"
         raise CommandError(f"this node has no machine {name!r:.100}; it has {known}")
     shape = lineages[name].newest.shape
-    fields = [field for field in (*shape.fields, *shape.tables) if not field.startswith("@")]
+    forms = {**shape.fields, **shape.implicit}
+    fields = [field for field in (*forms, *shape.tables) if not field.startswith("@")]
     offset, item, most = 0, None, OVERVIEW_ITEMS
     if len(words) > 2:
         if words[2] not in fields:
@@ -81,7 +83,7 @@ def do_state(node: Any, words: Words) -> str:
         return {
             field: _table(vars(machine)[field], offset, most, item)
             if field in shape.tables
-            else _field(machine, field, shape.fields[field])
+            else _field(machine, field, forms[field])
             for field in fields
         }
 
@@ -94,7 +96,7 @@ def _field(machine: Any, name: str, form: Any) -> dict[str, Any]:
         value = getattr(machine, name)
     except AttributeError:  # it was never set, and has no default
         return {"type": form.title}
-    return {"type": form.title, "value": json.loads(_encoded(form, value))}
+    return {"type": form.title, "value": _decoded(_encoded(form, value))}
 
 
 def _table(table: Any, offset: int, most: int, item: Any) -> dict[str, Any]:
@@ -111,7 +113,7 @@ def _table(table: Any, offset: int, most: int, item: Any) -> dict[str, Any]:
     items, size_bytes = [], 0
     for key in islice(keys, most):
         pair = _encoded(table.names, key), _encoded(table.form, table[key])
-        items.append([json.loads(text) for text in pair])
+        items.append([_decoded(data) for data in pair])
         size_bytes += sum(map(len, pair))
         if size_bytes > PAGE_BYTES:
             break
@@ -133,6 +135,10 @@ def _encoded(form: Any, value: Any) -> bytes:
     except (TypeError, ValueError, OverflowError):
         data = json.dumps(repr(value)).encode()
     return data if len(data) <= VALUE_BYTES_MAX else _cut(data.decode())
+
+
+def _decoded(data: bytes) -> Any:
+    return json.loads(data, object_hook=lambda one: {k: v for k, v in one.items() if k != GIVEN})
 
 
 def _cut(text: str) -> bytes:
