@@ -30,6 +30,7 @@ from pyraft_fast.storage.manifest import write_manifest
 from pyraft_fast.storage.rewriting import is_in_place
 
 CHECK_SECONDS: Final = 1.0
+SETTLE_SECONDS: Final = 0.25  # before replacing a file, so that an `rm -r` in progress can finish
 SAVE_SECONDS_MAX: Final = 60  # for the last snapshot of a node whose log is lost
 ADVICE: Final = "Keep cleanup jobs and log rotation out of this folder: its *.log files are data"
 
@@ -38,6 +39,7 @@ class Findings(NamedTuple):
     """The result of one check. `snapshot_bytes` is -1 if the snapshot is gone."""
 
     is_log_in_place: bool
+    is_rest_in_place: bool  # the lock file and the manifest
     snapshot_bytes: int
 
 
@@ -66,8 +68,12 @@ class FileWatch:
         """Look for missing files, and replace them. Raises StartError if the node has to stop."""
         async with self._checking:
             path = self._driver.snapshot_place().path
+            loop = asyncio.get_running_loop()
             try:
-                found = await asyncio.get_running_loop().run_in_executor(None, self._look, path)
+                found = await loop.run_in_executor(None, self._look, path)
+                if not (found.is_log_in_place and found.is_rest_in_place):
+                    await asyncio.sleep(SETTLE_SECONDS)
+                    await loop.run_in_executor(None, self._renew)
             except OSError:  # a segment was closed meanwhile, or the log writer will fail too
                 return
             if path and path == self._driver.snapshot_place().path:
@@ -77,16 +83,22 @@ class FileWatch:
 
     def _look(self, snapshot: str) -> Findings:
         """Runs in a thread, because the file system may be slow."""
-        if self._lock is not None:
-            self._lock.renew()
         segments = self._wal.segments
         is_whole = all(is_in_place(OS_DISK, file) for file in segments)
-        if segments and is_whole:
+        is_rest_there = (self._lock is None or self._lock.is_in_place) and (
+            not self._recorded or _size(self._manifest) > 0
+        )
+        if segments and is_whole and is_rest_there:
             newest = segments[-1].head
-            is_due = newest.sequence != self._recorded or _size(self._manifest) <= 0
-            if is_due and write_manifest(self._folder, newest):
+            if newest.sequence != self._recorded and write_manifest(self._folder, newest):
                 self._recorded = newest.sequence
-        return Findings(is_whole, _size(snapshot) if snapshot else 0)
+        return Findings(is_whole, is_rest_there, _size(snapshot) if snapshot else 0)
+
+    def _renew(self) -> None:
+        """Lock the folder again, and have the next check write the manifest. Runs in a thread."""
+        if self._lock is not None:
+            self._lock.renew()
+        self._recorded = 0
 
     def _check_snapshot(self, path: str, size_bytes: int) -> None:
         if self._snapshot[0] != path:
