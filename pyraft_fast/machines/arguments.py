@@ -7,19 +7,17 @@ later release. For example, `SHOP.ADD {"item":"pen"}` is logged with the id that
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from itertools import chain, repeat
 from typing import Any
 
 import msgspec
 
-from pyraft_fast.errors import ConfigError, TryAgain
+from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines.codecs import Record, Use, Validated
 from pyraft_fast.machines.constraints import check_of
 from pyraft_fast.machines.forms import Form, misfit, reading
 from pyraft_fast.machines.records import may_assign
-from pyraft_fast.machines.state import Work
 from pyraft_fast.worker.data.agreement import MACHINES_LEVEL
 
 
@@ -36,9 +34,7 @@ class Intake:
         self._has_hooks = any(
             one.post_init and may_assign(one.cls, one.post_init, set()) for one in records
         )  # that may set a field to the time of day
-        self.is_needed = bool(
-            self._check or self._has_validators or self._has_hooks or form.generated_gaps
-        )
+        self.has_checks = bool(self._check or self._has_validators or self._has_hooks)
 
     def accept(self, word: Any, is_exact: bool, is_typed: bool) -> Any:
         """The value in a new word, checked in every way. Raises CommandError."""
@@ -63,7 +59,7 @@ class Intake:
         form = self._form
         if form.is_prepared(word):  # its command had to wait, and is admitted again
             return word
-        varies = may_replace and ((self._has_hooks and not is_typed) or self._has_gaps(word))
+        varies = may_replace and ((self._has_hooks and not is_typed) or form.lacks_generated(word))
         if not (varies or self._check or self._has_validators):
             return word
         value, is_replaced = self._accept(word, is_exact, is_typed)
@@ -74,23 +70,6 @@ class Intake:
         except (TypeError, ValueError, OverflowError) as error:
             raise misfit(form, self._what, word, error) from None
 
-    def _has_gaps(self, word: Any) -> bool:
-        gaps = self._form.generated_gaps
-        with contextlib.suppress(msgspec.DecodeError, ValueError):  # reading it will say so
-            return gaps is not None and gaps.in_data(self._form.data(word))
-        return False
-
-    def logged(self, work: Work) -> Callable[..., Any]:
-        """What reads a word from the log on one node."""
-
-        def read(word: Any, is_exact: bool, is_typed: bool) -> Any:
-            # The write was prepared for the previous version or level, and logged after the switch.
-            if work.is_complete and self._has_gaps(word):
-                raise TryAgain(f"'{work.command}' was not executed: it crossed an upgrade")
-            return self._read(word, is_exact, is_typed)
-
-        return self._read if self._form.generated_gaps is None else read
-
 
 def intake_of(form: Form, annotated: Any, what: str) -> Intake | None:
     """A parameter's intake, or None if reading a word is all it needs. Raises ConfigError."""
@@ -98,7 +77,7 @@ def intake_of(form: Form, annotated: Any, what: str) -> Intake | None:
         intake = Intake(form, annotated, what)
     except TypeError as error:
         raise ConfigError(f"{what}: {error}") from None
-    return intake if intake.is_needed else None
+    return intake if intake.has_checks or form.generated_gaps else None
 
 
 class Preparation:
@@ -107,7 +86,7 @@ class Preparation:
     def __init__(self, intakes: Sequence[Intake | None], more: Intake | None) -> None:
         self._intakes = intakes
         self._more = more
-        self.is_needed = any([*intakes, more])
+        self.has_checks = any(one.has_checks for one in (*intakes, more) if one)
 
     def run(self, words: list[Any], is_typed: bool, level: int, may_replace: bool) -> None:
         """Check the arguments. With `may_replace`, also complete them in `words`."""

@@ -71,13 +71,13 @@ def _assigned_names(kind: type) -> Iterator[str]:
         for name, value in vars(cls).items():
             function = getattr(value, "method", None) or getattr(value, "fset", None) or value
             if name != "__init__" and inspect.isfunction(function):
-                yield from _assigned_in(inspect.unwrap(function).__code__)
+                yield from _assigned_in(getattr(inspect.unwrap(function), "__code__", None))
 
 
-def _assigned_in(code: CodeType) -> Iterator[str]:
-    yield from (one.argval for one in dis.get_instructions(code) if one.opname == "STORE_ATTR")
-    for inner in code.co_consts:
-        if isinstance(inner, CodeType):
+def _assigned_in(code: object) -> Iterator[str]:
+    if isinstance(code, CodeType):
+        yield from (one.argval for one in dis.get_instructions(code) if one.opname == "STORE_ATTR")
+        for inner in code.co_consts:
             yield from _assigned_in(inner)
 
 

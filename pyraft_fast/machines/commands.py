@@ -16,7 +16,7 @@ from pyraft_fast.machines.feed import Feed
 from pyraft_fast.machines.guard import guarding
 from pyraft_fast.machines.machine import Machine, NothingYet
 from pyraft_fast.machines.purity import check_pure
-from pyraft_fast.machines.running import Run
+from pyraft_fast.machines.running import GapScreen, Run
 from pyraft_fast.machines.shape import Method, Parameter, Shape, shape_of
 from pyraft_fast.machines.state import StoredFields, Work
 from pyraft_fast.machines.versions.lineage import Lineage, Release, classes_of
@@ -215,20 +215,27 @@ class Machines:
         run = Run(
             self._work, release.machine, method.name, function,
             [one.form.kind if is_plain(one) else None for one in method.parameters],
-            [self._reader(method, one) for one in method.parameters],
-            None if method.more is None else self._reader(method, method.more),
+            [_reader(method, one) for one in method.parameters],
+            None if method.more is None else _reader(method, method.more),
             method.answer.answer,
             lambda words, nothing: _waiting(lineage, run, method.is_write, words, nothing),
             method.waits, partial(lineage.admit, release, method),
         )  # fmt: skip
+        if method.is_write and release.version > 1:
+            run.screen = _screen(method)
         return run
 
-    def _reader(self, method: Method, parameter: Parameter) -> Callable[..., Any]:
-        """What parses an argument while its command runs."""
-        intake = parameter.intake
-        if intake is None:
-            return parameter.read
-        return intake.logged(self._work) if method.is_write else intake.accept
+    def _preparing(
+        self, lineage: Lineage, release: Release, method: Method
+    ) -> Callable[[list[Any]], None] | None:
+        """What the gate does with a new write, if anything."""
+        intakes = [one.intake for one in method.parameters]
+        preparation = Preparation(intakes, method.more.intake if method.more else None)
+        prepare = partial(self._prepare, lineage, release, method, preparation)
+        if preparation.has_checks:
+            return prepare
+        screen = _screen(method)
+        return None if screen is None else partial(screen.prepare, prepare)
 
     def _prepare(
         self, lineage: Lineage, release: Release, method: Method, preparation: Preparation,
@@ -286,11 +293,7 @@ class Machines:
             )  # fmt: skip
             if method.is_write:
                 mark(handler, idle=look, grows=method.grows, applied=run.write)
-                intakes = [one.intake for one in method.parameters]
-                preparation = Preparation(intakes, method.more and method.more.intake)
-                if preparation.is_needed:
-                    prepare = partial(self._prepare, lineage, release, method, preparation)
-                    mark(handler, prepare=prepare)
+                mark(handler, prepare=self._preparing(lineage, release, method))
             return handler
 
         earlier = {version: handler_of(version) for version in methods}
@@ -335,6 +338,19 @@ def _check_writes(kind: type[Machine]) -> None:
             found.append(str(error))
     if found:
         raise ConfigError("\n".join(found))
+
+
+def _reader(method: Method, parameter: Parameter) -> Callable[..., Any]:
+    """What parses an argument while its command runs. A write's were checked before the log."""
+    intake = parameter.intake
+    return parameter.read if intake is None or method.is_write else intake.accept
+
+
+def _screen(method: Method) -> GapScreen | None:
+    """None if no argument of a command has a generated default."""
+    forms, more = [one.form for one in method.parameters], method.more.form if method.more else None
+    is_needed = any(form.generated_gaps for form in (*forms, more) if form)
+    return GapScreen(forms, more) if is_needed else None
 
 
 def _guarded(function: Callable[..., Any], command: str) -> Callable[..., Any]:

@@ -21,6 +21,7 @@ cdef class Form:
     cdef public object gaps
     cdef public object generated_gaps
     cdef int _complete_byte
+    cdef object _screen
     cdef bint _lifts
     cdef bint _lowers
     cdef bint _lowers_answers
@@ -33,6 +34,7 @@ cdef class Form:
 
     @cython.locals(text=str, is_number=bint)
     cpdef read(self, word, bint is_exact=*, bint is_typed=*)
+    cpdef bint lacks_generated(self, word) except -1
     cpdef plain(self, value)
     cdef _builtins(self, value, bint str_keys)
     cpdef answer(self, value, bint is_exact=*)

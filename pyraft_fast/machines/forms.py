@@ -119,6 +119,7 @@ class Form:
         self.generated_gaps = gaps_of(self.codec, is_generated=True)
         self.has_rules = self.gaps is not None or self.check is not None
         self._complete_byte = -1 if self.gaps is None else self.gaps.first_byte
+        self._screen: Any = None if self.gaps is None else self.gaps.screen_stored
         self.takes_bytes = any(
             isinstance(part, Scalar) and part.allows(*_BYTES)
             for part in getattr(self.codec, "members", [self.codec])
@@ -169,6 +170,18 @@ class Form:
             return msgspec.msgpack.decode(word[len(PREPARED) :])
         is_json = self.is_parted and type(word) is str and word[:1] in ("{", "[")
         return msgspec.json.decode(word) if is_json else word
+
+    def lacks_generated(self, word: Any) -> bool:
+        """Whether reading a word would generate a default."""
+        gaps = self.generated_gaps
+        if gaps is None:
+            return False
+        try:
+            (gaps.screen_json if type(word) is str else gaps.screen_data)(word)
+        except (msgspec.DecodeError, ValueError):
+            with contextlib.suppress(msgspec.DecodeError, ValueError):  # `read` will say so
+                return gaps.in_data(self.data(word))
+        return False
 
     def plain(self, value: Any) -> Any:
         """An argument as a word: None, a number, string or bytes, or lists and dicts of these.
@@ -279,8 +292,14 @@ class Form:
         if self.gaps is None:
             return stored
         data = stored  # typed as bytes in the .pxd, for speed
-        if data[0] == self._complete_byte or not self.gaps.in_stored(stored):
+        if data[0] == self._complete_byte:
             return stored
+        try:
+            self._screen(stored)
+            return stored
+        except msgspec.ValidationError:
+            if not self.gaps.in_stored(stored):
+                return stored
         value = self.codec.lift(msgspec.msgpack.decode(stored), Use.FETCH)
         return self._encode(self.codec.lower(value, Use.STORE))
 

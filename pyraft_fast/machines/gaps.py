@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import operator
 from collections.abc import Iterable
-from functools import reduce
+from functools import partial, reduce
 from typing import Any, Final
 
 import msgspec
@@ -39,9 +39,15 @@ class Gaps:
         if isinstance(codec, Record) and self._leading.isdisjoint(codec.children()):
             count = len(codec.fields) + len(codec.tag)
             self.first_byte = SHORT_MAP + count if count < 16 else -1
-        self._decode: Any = None
+        # These raise ValidationError for every gap, and for some data that have none.
+        self.screen_stored: Any = _unknown
+        self.screen_json: Any = _unknown
+        self.screen_data: Any = _unknown
         with contextlib.suppress(TypeError):
-            self._decode = msgspec.msgpack.Decoder(self._required(codec, ())).decode
+            required = self._required(codec, ())
+            self.screen_stored = msgspec.msgpack.Decoder(required).decode
+            self.screen_json = msgspec.json.Decoder(required).decode
+            self.screen_data = partial(msgspec.convert, type=required)
 
     @property
     def are_possible(self) -> bool:
@@ -50,13 +56,11 @@ class Gaps:
 
     def in_stored(self, stored: bytes) -> bool:
         """Whether a stored value lacks one of these fields."""
-        if self._decode is not None:
-            try:
-                self._decode(stored)
-                return False
-            except msgspec.ValidationError:
-                pass
-        return self._found(self._codec, msgspec.msgpack.decode(stored))
+        try:
+            self.screen_stored(stored)
+        except msgspec.ValidationError:
+            return self._found(self._codec, msgspec.msgpack.decode(stored))
+        return False
 
     def in_data(self, data: Any) -> bool:
         """The same for decoded data. Those of the wrong type are left to their validation."""
@@ -108,6 +112,10 @@ class Gaps:
             "Required", [(slot.name, hint) for slot, hint in fields], gc=False,
             rename={slot.name: slot.stored_name for slot, _ in fields},
         )  # fmt: skip
+
+
+def _unknown(data: Any) -> None:
+    raise msgspec.ValidationError
 
 
 def gaps_of(codec: Codec, is_generated: bool) -> Gaps | None:

@@ -152,10 +152,12 @@ class Order(View):
         self._getters = [attrgetter(field) for field in fields]
         self._sorted = SortedList()
         self._shards: list[dict[str, Entry]] = [{} for _ in range(SHARDS)]  # entries by name
+        self._incomplete: set[str] = set()  # items whose entry may hold a generated default
 
     def _clear(self) -> None:
         self.table.store.chores.add(partial(_release, self._shards, self._sorted))
         self._sorted, self._shards = SortedList(), [{} for _ in range(SHARDS)]
+        self._incomplete = set()
 
     def _shard(self, name: str) -> dict[str, Entry]:
         return self._shards[hash(name) % SHARDS]
@@ -173,11 +175,16 @@ class Order(View):
     def _refresh(self, name: str) -> None:
         table, entry = self.table, None
         stored = table.data.get(name)
+        if self._incomplete:
+            self._incomplete.discard(name)
         if stored is not None:
             try:
                 if table.conversion is not None:
                     stored = table.conversion.current(name, stored)
                 entry = self._entry(name, table.form.fetch(stored))
+                gaps = table.form.generated_gaps
+                if table.is_incomplete and gaps is not None and gaps.in_stored(stored):
+                    self._incomplete.add(name)
             except Exception:  # commands that fetch this item report the error
                 entry = None
         shard = self._shard(name)
@@ -196,6 +203,8 @@ class Order(View):
         table = self.table
         table.walk()
         self._complete()
+        if self._incomplete and table.work.is_complete:
+            table.refuse_incomplete(f"an item of {table.title}")
         first, last = _bound(low), (*_bound(high), _Top())
         held = {*table.held, *table.changes}
         entries = (self._entry(name, table.fetch(name)) for name in held if table.has(name))

@@ -111,6 +111,7 @@ def _slot(name: str, is_required: bool, default: Any, factory: Any) -> Slot:
 
 def varies(factory: Any) -> bool:
     """Whether a default factory may give another value each time. None stands for no factory."""
+    factory = get_origin(factory) or factory  # as in `default_factory=list[int]`
     if factory is None or factory in CONSTANT_FACTORIES:
         return False
     if is_record(factory):

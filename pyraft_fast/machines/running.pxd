@@ -1,7 +1,16 @@
 cimport cython
 
 from pyraft_fast._digest cimport lying
+from pyraft_fast.machines.forms cimport Form
 from pyraft_fast.machines.state cimport Work
+
+
+cdef class GapScreen:
+    cdef list forms
+    cdef Form more
+
+    @cython.locals(form=Form, count=Py_ssize_t, at=Py_ssize_t)
+    cpdef bint finds(self, words) except -1
 
 
 cdef class Run:
@@ -23,6 +32,7 @@ cdef class Run:
     cdef public bint is_typed
     cdef public Py_ssize_t count
     cdef public Py_ssize_t reads
+    cdef public GapScreen screen
 
     cdef bint enter(self, name) except -1
     cdef value(self, words, Py_ssize_t at)

@@ -11,12 +11,36 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from pyraft_fast._digest import lying
+from pyraft_fast.errors import TryAgain
+from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.machine import Machine, NothingYet
 from pyraft_fast.machines.state import Work
 from pyraft_fast.worker.data.agreement import MACHINES
 from pyraft_fast.worker.words import arity_error
 
 LOOK_EVERY: Final = 16  # one read in this many is checked for in-place changes
+
+
+class GapScreen:
+    """Finds arguments that lack a generated default. `more` is the type of variadic ones."""
+
+    def __init__(self, forms: Sequence[Form], more: Form | None) -> None:
+        self.forms = list(forms)
+        self.more = more
+
+    def finds(self, words: Any) -> bool:
+        """Whether a command has such an argument."""
+        count = len(self.forms)
+        for at in range(1, len(words)):
+            form = self.forms[at - 1] if at <= count else self.more
+            if form is not None and form.lacks_generated(words[at]):
+                return True
+        return False
+
+    def prepare(self, complete: Callable[[Any], None], words: Any) -> None:
+        """Call `complete` for the few commands that need it."""
+        if self.finds(words):
+            complete(words)
 
 
 class Run:
@@ -61,6 +85,7 @@ class Run:
         self.is_typed = False  # the name is pinned to a version, as Python callers send it
         self.count = len(self.readers)
         self.reads = 0
+        self.screen: GapScreen | None = None  # for writes prepared before a migration's switch
 
     def enter(self, name: Any) -> bool:
         """Call `admit`, unless its last verdict still holds."""
@@ -84,6 +109,8 @@ class Run:
 
     def call(self, words: Any) -> Any:
         """Call the method with parsed arguments. Up to three are passed without building a list."""
+        if self.screen is not None and self.work.is_complete and self.screen.finds(words):
+            raise TryAgain(f"'{self.name}' was not executed: it crossed an upgrade; send it again")
         total = len(words)
         if total == 2:
             return self.function(self.machine, self.value(words, 1))

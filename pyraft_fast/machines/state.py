@@ -214,21 +214,21 @@ class Part:
             return stored
         form = self.form_of(name)
         if self.is_incomplete and self.work.is_complete:
-            self.check_complete(form, name, stored)
+            gaps = form.generated_gaps
+            if gaps is not None and gaps.in_stored(stored):
+                self.refuse_incomplete(f"{self.title}[{name!r}]")
         value = form.fetch(stored, self.work.is_exact)
         if not form.is_fixed:
             self.held[name] = value
         return value
 
-    def check_complete(self, form: Form, name: str, stored: Any) -> None:
+    def refuse_incomplete(self, item: str) -> None:
         """Raise TryAgain for an item to which each node would add another generated default."""
-        if form.generated_gaps is None or not form.generated_gaps.in_stored(stored):
-            return
         if self.work.walk_max:  # the leader fills in the defaults before it migrates a copy
             raise TooManyItems
         raise TryAgain(
-            f"'{self.work.command}' was not executed: {self.title}[{name!r}] is still waiting for "
-            "the default of a new field"
+            f"'{self.work.command}' was not executed: {item} is still waiting for the default of "
+            "a new field"
         )
 
     def assign(self, name: str, value: Any) -> None:

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 from msgspec import Meta
 
-from pyraft_fast import Machine, Table, converts, read, write
+from pyraft_fast import Index, Machine, Table, converts, read, write
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines.records import varies
 from pyraft_fast.machines.versions.completion import fills
@@ -90,7 +90,9 @@ def test_a_generated_default_is_made_once_and_awaited_until_then() -> None:
     old = Bench(machine({"t": dict[str, first]})).migrate()
     old(lambda m: m.t.update(a=first(1), b=first(2)))
     second = account(GENERATED)
-    run = Bench(machine({"t": dict[str, second]}), before=old)
+    run = Bench(machine({"t": dict[str, second]}, {"by_id": Index("t", "id")}), before=old)
+    with pytest.raises(TryAgain, match=r"an item of m.t is still waiting for the default"):
+        run(lambda m: m.by_id.keys())
     with pytest.raises(TryAgain, match=r"m.t\['a'\] is still waiting for the default"):
         run(lambda m: m.t["a"])
     ((title, items),) = fills(run.lineage.newest, "t")
@@ -99,6 +101,7 @@ def test_a_generated_default_is_made_once_and_awaited_until_then() -> None:
     run.versions.apply(run.node, step_words(run.lineage, "migrate", "fill", title, items))
     values = run(lambda m: m.t.values())
     assert values[1] == written
+    assert run(lambda m: m.by_id.keys(values[0].id, values[0].id)) == ["a"]
     assert run.migrate()(lambda m: (m.t.values(), m.t.is_incomplete)) == (values, False)
 
 
@@ -117,7 +120,7 @@ def test_migrate_sees_the_generated_defaults_that_are_stored() -> None:
 
 @pytest.mark.parametrize(
     ("factory", "is_generated"),
-    [(list, False), (lambda: ["a"], False), (lambda: set("ab"), False), (uuid4, True),
+    [(list[int], False), (lambda: ["a"], False), (lambda: set("ab"), False), (uuid4, True),
      (lambda: uuid4().hex, True), (account(GENERATED), True), (Sparse, False)],
 )  # fmt: skip
 def test_a_factory_counts_as_constant_only_if_it_surely_is(
@@ -170,8 +173,9 @@ def test_an_argument_is_completed_before_the_log() -> None:
 
 def test_a_logged_argument_that_lacks_a_generated_default_is_refused() -> None:
     words = ["shop.add", '{"cents": 2}', '{"item": "pen"}']
+    second = type("Second", (Shop,), {}, name="shop", version=2)
     with pytest.raises(TryAgain, match="crossed an upgrade"):
-        Bench(Shop).command(*words)
+        Bench(second).command(*words)
 
 
 def test_a_single_value_that_was_never_set_keeps_its_first_default() -> None:
