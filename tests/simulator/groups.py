@@ -314,6 +314,7 @@ def simulate(seed):
             (machine, "Settings", make_settings), (chunks, "CHUNK_ITEMS", (3, 1000)[seed % 2]),
             (mover, "PAGE_KEYS", 4), (mover, "RETRY_SECONDS", 0.05),
             (agent, "IMPORT_SILENCE_SECONDS", 2.0), (programs, "HANDLERS", ({},)),
+            (programs, "COMMON_HANDLERS", {}),
         ):  # fmt: skip
             stack.enter_context(patch.object(module, name, value))
         try:

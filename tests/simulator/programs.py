@@ -39,6 +39,7 @@ HANDLERS = (
     {"own": changed, "new": first},
     {"new": changed},
 )
+COMMON_HANDLERS = {"draw": draw}
 PROGRAMS = range(len(HANDLERS))
 WORKERS: dict[int, Any] = {}  # shared by all nodes of a run; workers track their tables' watchers
 
@@ -47,6 +48,6 @@ def worker_of(program: int) -> Any:
     """Return the worker with the command tables of one version."""
     if program not in WORKERS:
         worker = WORKERS[program] = MergedWorker(None, BaseWorker(), RedisWorker())
-        for name, function in {**HANDLERS[program], "draw": draw}.items():
+        for name, function in {**HANDLERS[program], **COMMON_HANDLERS}.items():
             worker.handler[name] = [function, "we", 1, 1]
     return WORKERS[program]
