@@ -30,8 +30,10 @@ def member_id(token: str, nid: str) -> str:
 
 def listing_of(replica: Replica, token: str) -> Listing:
     """This node's group, as the directory should list it."""
-    members = [Member(member_id(token, one["nid"]), one["addr"]) for one in replica.members()]
-    return Listing(token, members)
+    addresses = {one["nid"]: one["addr"] for one in replica.members()}
+    if replica.settings.nid in addresses:  # the log learns of a new address only after the start
+        addresses[replica.settings.nid] = replica.settings.addr
+    return Listing(token, [Member(member_id(token, nid), at) for nid, at in addresses.items()])
 
 
 class Gossip:
@@ -57,13 +59,19 @@ class Gossip:
         ]
         claims, version = self._topology.claims, state.directory.version
         report = Report(members, replica.is_current, down, claims, version, self._commands)
-        self._topology.hear(state.number, report)
+        self._hear(state.number, report)
         return report
+
+    def _hear(self, group: int, report: Report) -> None:
+        is_awaited = group in self._topology.awaited
+        self._topology.hear(group, report)
+        if is_awaited:
+            self._replica.loop.call_soon(self._replica.resume_clients)
 
     async def follow(self, group: int) -> None:
         """Poll a group for as long as it is in the directory."""
         replica, topology = self._replica, self._topology
-        heard_at, is_lost = replica.loop.time(), False
+        heard_at = replica.loop.time()
         while group in topology.reports and not replica.is_stopped:
             pause = POLL_SECONDS
             try:
@@ -73,10 +81,11 @@ class Gossip:
             except RaftException as error:
                 if replica.loop.time() - heard_at < DOWN_SECONDS:
                     pause = HURRIED_SECONDS
-                elif not is_lost and group in topology.reports:
-                    is_lost, topology.reports[group].is_serving = True, False
+                elif group not in topology.lost and group in topology.reports:
+                    topology.lost.add(group)
+                    topology.reports[group].is_serving = False
                     replica.host.log_warn(f"lost contact with {error}")
             else:
-                topology.hear(group, report)
-                heard_at, is_lost = replica.loop.time(), False
+                self._hear(group, report)
+                heard_at = replica.loop.time()
             await asyncio.sleep(pause)

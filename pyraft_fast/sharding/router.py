@@ -29,7 +29,7 @@ from pyraft_fast.sharding.topology import Topology
 from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.data.agreement import unpinned
 from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.gate import Caller, Signature
+from pyraft_fast.worker.gate import WAIT, Caller, Signature
 from pyraft_fast.worker.records import OURS
 from pyraft_fast.worker.words import Handler, Words
 
@@ -38,6 +38,12 @@ SERVED, LEAVING, HALTED, ARRIVING, ELSEWHERE = range(5)
 WAIT_SECONDS: Final = 1.5  # for a move to finish, or for the group to join
 # A group that has not joined does not know the cluster's users, so it runs nothing else.
 BEFORE_JOINING: Final = frozenset({"multi", "ping", "quit", "raft.link", "reset"})
+
+
+def _shows_map(name: str, words: Words) -> bool:
+    if name == "cluster":
+        return str(words[1]).lower() in ("nodes", "replicas", "shards", "slaves", "slots")
+    return name == "raft.groups"
 
 
 class Touched:
@@ -157,6 +163,10 @@ class Router:
         name = command.name
         slot = self.slot(name, words)
         if slot == NO_SLOT:
+            # If a group stays silent, the map lists it anyway: clients refuse one that has gaps.
+            is_early = bool(self.topology.awaited) and _shows_map(name, words)
+            if is_early and self._wait(caller, self._not_joined()) is WAIT:
+                return WAIT
             if name in self.commands or name in FLUSHES:
                 if caller.is_queueing:
                     return CommandError("Command not allowed inside a transaction")
@@ -174,7 +184,9 @@ class Router:
         may_be_ours = status == ARRIVING or self.topology.owners[slot] == self.state.number
         if status < ARRIVING or ((may_be_ours or self._gate.startup) and not command.needs_data):
             return None
-        return self.topology.redirect(slot)
+        error = self.topology.redirect(slot)
+        is_awaited = self.topology.owners[slot] in self.topology.awaited
+        return self._wait(caller, error) if is_awaited else error
 
     def _admit_early(self, caller: Caller, command: Signature) -> Any:
         uses_data = command.read or command.write

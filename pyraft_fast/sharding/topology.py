@@ -13,7 +13,7 @@ from msgspec import Struct, field
 from pyraft_fast.errors import Ask, ClusterDown, Moved, RaftException
 from pyraft_fast.limits import SLOTS
 from pyraft_fast.sharding.slots import NONE, Slots
-from pyraft_fast.sharding.state import FIRST, Claim, Member, State, merged
+from pyraft_fast.sharding.state import FIRST, Claim, Listing, Member, State, merged
 from pyraft_fast.worker.admin.info import split_addr
 
 
@@ -35,24 +35,40 @@ class Topology:
         self.reports: dict[int, Report] = {}  # of every group in the directory
         self.claims: list[Claim] = []
         self.owners = bytearray(SLOTS)
-        self._tokens: dict[int, str] = {}
+        # Groups whose addresses are only from the log. They may have changed while we were down.
+        self.unconfirmed: set[int] = set()
+        self.lost: set[int] = set()  # groups that have not answered for a while
+        self._listings: dict[int, Listing] = {}
 
     def follow(self, state: State) -> None:
         """Take in what this group's log says."""
-        groups = sorted(state.directory.groups.items())
-        self.reports = {
-            number: self.reports[number]
-            if self._tokens.get(number) == listing.token
-            else Report(listing.members)
-            for number, listing in groups
+        groups = dict(sorted(state.directory.groups.items()))
+        outdated = {
+            number for number, listing in groups.items() if self._is_outdated(number, listing)
         }
-        self._tokens = {number: listing.token for number, listing in groups}
+        self.reports = {
+            number: Report(listing.members) if number in outdated else self.reports[number]
+            for number, listing in groups.items()
+        }
+        self.unconfirmed = (self.unconfirmed | outdated) & groups.keys()
+        self.lost = (self.lost - outdated) & groups.keys()
+        self._listings = groups
         self._learn(state.claims)
+
+    def _is_outdated(self, number: int, listing: Listing) -> bool:
+        """Whether a listing is news, and contradicts the leader in the group's last report."""
+        known = self._listings.get(number)
+        if known is None or known.token != listing.token:
+            return True
+        is_news = known.members != listing.members
+        return is_news and self.reports[number].members[0] not in listing.members
 
     def hear(self, number: int, report: Report) -> None:
         """Take in a group's report."""
         if number in self.reports and report.members:
             self.reports[number] = report
+            self.unconfirmed.discard(number)
+            self.lost.discard(number)
             if report.claims != self.claims:
                 self._learn(report.claims)
 
@@ -62,6 +78,11 @@ class Topology:
             self.claims = newest
             for claim in newest:
                 claim.slots.mark(self.owners, claim.owner)
+
+    @property
+    def awaited(self) -> set[int]:
+        """The groups that have neither confirmed their addresses nor been given up."""
+        return self.unconfirmed - self.lost
 
     def slots_of(self, number: int) -> Slots:
         """The slots of a group."""
@@ -80,9 +101,12 @@ class Topology:
 
     def redirect(self, slot: int) -> RaftException:
         """The error that sends a client to the leader of a slot's group."""
-        if self.owners[slot] not in self.reports:
+        owner = self.owners[slot]
+        if owner not in self.reports:
             return ClusterDown("Hash slot not served")
-        return Moved(f"{slot} {self._endpoint(self.owners[slot])}")
+        if owner in self.unconfirmed:
+            return ClusterDown(f"slot {slot} is in group {owner}, which has not answered yet")
+        return Moved(f"{slot} {self._endpoint(owner)}")
 
     def redirect_machine(self, name: str) -> Ask | None:
         """The same for a typed machine's command. MOVED would teach clients a wrong map."""

@@ -9,7 +9,7 @@ import pytest
 
 from pyraft_fast import RaftNode, raft
 from pyraft_fast._routing import CROSS_SLOT, NO_SLOT, slot_of
-from pyraft_fast.errors import CommandError, ConfigError, Moved, ReplyError, TryAgain
+from pyraft_fast.errors import ClusterDown, CommandError, ConfigError, Moved, ReplyError, TryAgain
 from pyraft_fast.moving.rebalance import plan
 from pyraft_fast.sharding import chunks, keys
 from pyraft_fast.sharding.backups import merge
@@ -20,6 +20,7 @@ from pyraft_fast.sharding.router import Router, Touched
 from pyraft_fast.sharding.shared import Shared, content_of
 from pyraft_fast.sharding.slots import ALL, NONE, Slots
 from pyraft_fast.sharding.state import ENTRY, LEVEL, Listing, Member
+from pyraft_fast.sharding.topology import Report
 from pyraft_fast.storage.snapshot import Meta, read_items, write_snapshot
 from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.data.store import Store
@@ -62,6 +63,9 @@ def moving():
     source, target = Group(0, 1000), Group(1, 500_000)
     source.log("register", 1, target.listing, True)
     target.log("adopt", encode(Shared(source.state.directory, content_of(source.store))))
+    for group in (source, target):
+        group.router.topology.hear(0, Report(source.listing.members))
+        group.router.topology.hear(1, Report(target.listing.members))
     source.log("plan", [(1, UPPER)])
     source.log("export")
     source.router.touched = Touched()
@@ -95,6 +99,21 @@ def test_a_key_that_goes_after_it_was_copied_stays_gone(moving, removal):
     source.store.begin(1100) if removal == "expiry" else source.run(removal)
     take(source, target)
     assert target.run("get a") is None
+
+
+def test_an_address_is_named_only_once_its_group_has_confirmed_it(moving):
+    source, target = moving
+    take(source, target)
+    source.log("finish", 1, True, "", False)
+    restarted = Router(source.store, lambda: None)
+    restarted.load()
+    assert isinstance(restarted.refusal(slot_of("a")), ClusterDown)
+    moved = [Member("1", "127.0.0.1:9")]
+    source.log("register", 1, Listing("g1", moved), False)
+    for router in (source.router, restarted):
+        assert isinstance(router.refusal(slot_of("a")), ClusterDown)
+        router.topology.hear(1, Report(moved))
+        assert str(router.refusal(slot_of("a"))).endswith("127.0.0.1:9")
 
 
 def test_a_late_chunk_changes_nothing(moving):
