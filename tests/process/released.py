@@ -19,7 +19,7 @@ import pytest
 from tests.process.cluster import ROOT
 
 RELEASED: Final = "02851c3"  # agreement level 1
-PREVIOUS: Final = "147e794"  # level 2
+PREVIOUS: Final = {2: "147e794", 3: "ea84eec"}  # by level
 PARTS: Final = ("pyraft_fast", "ext")
 BUILD: Final = """
 import glob, os

@@ -1,4 +1,4 @@
-"""A cluster of the previous release is upgraded node by node, with typed machines in use."""
+"""A cluster of an earlier release is upgraded node by node, with typed machines in use."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast.client import Client
+from pyraft_fast.worker.data.agreement import LEVEL
 from tests.machines.journal import Journal
 from tests.process.cluster import PATIENT, ROOT, Cluster, Node, eventually
 from tests.process.released import PREVIOUS, released
@@ -14,11 +15,16 @@ from tests.process.test_releases import ask, refusal
 from tests.process.test_upgrades import Writer
 from tests.samples import IS_LONG
 
+SCRIPT = "eval return(redis.call('incr','scripted')) 0"
+
 
 @pytest.mark.timeout(600)  # the release may have to be built first
-def test_nodes_of_both_releases_store_the_same_until_the_upgrade_is_final(tmp_path: Path) -> None:
+@pytest.mark.parametrize("level", PREVIOUS)
+def test_nodes_of_both_releases_store_the_same_until_the_upgrade_is_final(
+    tmp_path: Path, level: int
+) -> None:
     made = Cluster(tmp_path, 3, [str(ROOT / "tests" / "machines" / "journal.py")])
-    old = released(PREVIOUS)
+    old = released(PREVIOUS[level])
 
     def swap(node: Node, env: dict[str, str]) -> None:
         assert node.stop() == 0
@@ -34,15 +40,15 @@ def test_nodes_of_both_releases_store_the_same_until_the_upgrade_is_final(tmp_pa
         for node in made.nodes:
             node.env = old
         first, second, third = made.start("--digests", "all", *PATIENT).nodes
-        writer = Writer(made.nodes, "journal.note raw", "incr sum", "hset hash:# a b")
+        writer = Writer(made.nodes, "journal.note raw", "incr sum", "hset hash:# a b", SCRIPT)
         try:
             swap(first, {})
             eventually(lambda: "older release (2, 3)" in refusal(first, "RAFT.UPGRADE"))
-            for env in ({}, old, {}) if IS_LONG else ({},):
+            for env in ({}, old, {}) if IS_LONG or level == max(PREVIOUS) else ({},):
                 swap(second, env)
                 swap(third, env)
-            assert {node.info()["raft_level"] for node in made.nodes} == {"2"}
-            assert eventually(lambda: ask(first, "RAFT.UPGRADE")) == 3
+            assert {node.info()["raft_level"] for node in made.nodes} == {str(level)}
+            assert eventually(lambda: ask(first, "RAFT.UPGRADE")) == LEVEL
             swap(first, {})
         finally:
             writer.stop()
