@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from pyraft_fast.future import Future
     from pyraft_fast.machines.index import Index
     from pyraft_fast.machines.machine import Machine, converts, read, write
-    from pyraft_fast.machines.table import Table
+    from pyraft_fast.machines.table import Leases, Table
     from pyraft_fast.node import RaftNode
     from pyraft_fast.node import RaftNode as Node
     from pyraft_fast.raft import make_default_node, parse_default_args
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 __all__ = [
     "Future",
     "Index",
+    "Leases",
     "Machine",
     "Node",
     "RaftException",
@@ -48,6 +49,7 @@ __all__ = [
 _HOMES = {
     "Future": "future",
     "Index": "machines.index",
+    "Leases": "machines.table",
     "Machine": "machines.machine",
     "Node": "node",
     "RaftException": "errors",

@@ -1,4 +1,4 @@
-"""A machine's `defaultdict` and `Counter` fields. Like a dict, they store each item by itself."""
+"""A machine's `defaultdict`, `Counter` and `Leases` fields. They store each item by itself."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ from typing import Any
 
 from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.state import StoredDict, Work
+from pyraft_fast.worker.data import leases
+from pyraft_fast.worker.data.store import Store
 
 
 class DefaultTable(StoredDict):
@@ -77,6 +79,22 @@ class CounterTable(StoredDict):
 
     def __pos__(self) -> Counter[Any]:
         return +self.copy()
+
+
+class LeaseTable(StoredDict):
+    """A table whose deadlines move after an outage; see `worker.data.leases`."""
+
+    def enter(self) -> None:
+        """A read sees an item until the log removes it, since an outage may yet extend it."""
+        super().enter()
+        if not self.work.is_write:
+            self.store.now_ms = self.work.store.entry_ms
+
+    def put(self, store: Store) -> None:
+        """Also record that this table has leases."""
+        if self.deadlines and self.work.store.level >= leases.LEVEL:
+            leases.register(self.work.databases, self.title)
+        super().put(store)
 
 
 def _counts(other: Any, more: dict[str, Any]) -> Counter[Any]:

@@ -18,19 +18,19 @@ from pyraft_fast.machines.arguments import Intake, intake_of
 from pyraft_fast.machines.attributes import ImplicitField, implicit_fields
 from pyraft_fast.machines.codecs import Items, Map, Model, factory_of
 from pyraft_fast.machines.constraints import annotate, check_of
-from pyraft_fast.machines.containers import CounterTable, DefaultTable
+from pyraft_fast.machines.containers import CounterTable, DefaultTable, LeaseTable
 from pyraft_fast.machines.forms import Form, explained, reading
 from pyraft_fast.machines.index import Index
 from pyraft_fast.machines.machine import Command, Converter, Machine, check_names
 from pyraft_fast.machines.records import bind
 from pyraft_fast.machines.state import Field, StoredDict
-from pyraft_fast.machines.table import Table
+from pyraft_fast.machines.table import Leases, Table
 from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
 from pyraft_fast.worker.fingerprint import fingerprint
 
 logger = logging.getLogger(__name__)
 
-DICTS: Final = (dict, Table, MutableMapping, Mapping, defaultdict, Counter)
+DICTS: Final = (dict, Table, Leases, MutableMapping, Mapping, defaultdict, Counter)
 NONE: Final = inspect.Parameter.empty  # in place of a default
 VERSION: Final = "@version"  # of the state, among the fields of a machine that states one
 
@@ -269,7 +269,7 @@ def _table(kind: type[Machine], name: str, hint: Any, annotated: Any) -> tuple[F
 
 def _table_class(where: str, origin: Any, default: Any, values: Form) -> Callable[..., StoredDict]:
     if origin is not defaultdict:
-        return CounterTable if origin is Counter else StoredDict
+        return {Counter: CounterTable, Leases: LeaseTable}.get(origin, StoredDict)
     try:
         factory = getattr(default, "default_factory", None) or factory_of(values.codec)
     except TypeError:

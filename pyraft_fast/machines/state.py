@@ -680,7 +680,7 @@ class StoredDict(Part):
         if not self.has(name):
             raise KeyError(key)
         deadline = self.deadline_of(name)
-        return None if deadline is None else self.work.store.left_ms(deadline) / 1000
+        return None if deadline is None else max(0, self.work.store.left_ms(deadline)) / 1000
 
     def deadline_of(self, name: str) -> int | None:
         """An item's deadline, including the running command's changes."""

@@ -1,4 +1,4 @@
-"""The annotation for a machine's dict whose items can expire."""
+"""The annotations for a machine's dicts whose items can expire."""
 
 from __future__ import annotations
 
@@ -30,3 +30,13 @@ class Table(MutableMapping[K, V]):
     @abstractmethod
     def copy(self) -> dict[K, V]:
         """A dict with the same items."""
+
+
+class Leases(Table[K, V]):
+    """A Table whose time counts only while the cluster works: `holders: Leases[str, Holder]`.
+
+    Use it for items that their owners must keep renewing. During an outage nobody can, so the items
+    do not expire meanwhile.
+    """
+
+    __slots__ = ()

@@ -18,6 +18,7 @@ from pyraft_fast.errors import ClusterDown, Loading, RaftException, TryAgain, Un
 from pyraft_fast.ready.locks import Locks
 
 PASSING: Final = (ClusterDown, Loading, TryAgain, Uncertain)  # temporary, e.g. during an election
+RETRY_SECONDS: Final = 0.1
 
 
 def _now() -> float:
@@ -77,11 +78,13 @@ class Lock:
         return self
 
     def _renew(self, ended: threading.Event) -> None:
-        while not ended.wait(self.lease / 3):
-            asked = _now()
-            with suppress(RaftException):  # there is time for another attempt
+        pause = self.lease / 3
+        while not ended.wait(pause):
+            asked, pause = _now(), min(RETRY_SECONDS, self.lease / 3)
+            with suppress(RaftException):
                 if self._locks.renew(self.name, self._owner, self.lease) and not ended.is_set():
                     self._until = asked + self.lease
+                pause = self.lease / 3
 
     def __exit__(self, kind: Any, error: Any, trace: Any) -> None:
         self._ended.set()
@@ -108,12 +111,14 @@ class Lock:
         return self
 
     async def _renew_in_loop(self) -> None:
+        pause = self.lease / 3
         while True:
-            await asyncio.sleep(self.lease / 3)
-            asked = _now()
+            await asyncio.sleep(pause)
+            asked, pause = _now(), min(RETRY_SECONDS, self.lease / 3)
             with suppress(RaftException):
                 if await self._locks.renew(self.name, self._owner, self.lease):
                     self._until = asked + self.lease
+                pause = self.lease / 3
 
     async def __aexit__(self, kind: Any, error: Any, trace: Any) -> None:
         if self._renewing is not None:
@@ -150,7 +155,7 @@ class Lock:
         """Return the delay before a (harmless) retry, or raise `error` if the wait is over."""
         if _now() > self._patient_until:
             raise error
-        return 0.1
+        return RETRY_SECONDS
 
     def _end(self, is_fine: object) -> None:
         self._owner, self._until = "", 0.0

@@ -1,8 +1,9 @@
 """Locks that expire when their holder disappears.
 
-A holder gets a lease and must keep renewing it. It also gets a fencing token that is higher than
-all earlier ones. A storage server that rejects lower tokens is safe from a holder that was presumed
-dead. `Lock` takes, renews and releases a lock for a block of code.
+A holder gets a lease and must keep renewing it, except while the cluster is unavailable. It also
+gets a fencing token that is higher than all earlier ones. A storage server that rejects lower
+tokens is safe from a holder that was presumed dead. `Lock` takes, renews and releases a lock for a
+block of code.
 
 A lock also works as a leader election: `holder` returns the current leader or waits for the next.
 """
@@ -12,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from pyraft_fast.machines.machine import Machine, read, write
-from pyraft_fast.machines.table import Table
+from pyraft_fast.machines.table import Leases
 
 
 @dataclass(frozen=True)
@@ -26,7 +27,7 @@ class Holder:
 class Locks(Machine):
     """Named locks. Each owner must use a unique owner name."""
 
-    holders: Table[str, Holder]
+    holders: Leases[str, Holder]
     last_token: int = 0
 
     @write(waits=True)

@@ -16,7 +16,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from pyraft_fast.machines.machine import Machine, read, write
-from pyraft_fast.machines.table import Table
+from pyraft_fast.machines.table import Leases
 
 
 @dataclass
@@ -38,7 +38,7 @@ class Queue(Machine):
     begun: int = 0  # the highest id ever taken; all later jobs are waiting
     again: dict[int, bool]  # earlier jobs that are waiting
     taken: dict[int, bool]  # jobs with a lease, which may have expired
-    leases: Table[int, bool]  # jobs with a valid lease
+    leases: Leases[int, bool]  # jobs with a valid lease
 
     @write
     def put(self, body: str, attempts: int = 5) -> int:

@@ -42,6 +42,7 @@ from pyraft_fast.testing.replica import Replica
 from pyraft_fast.testing.replies import Reply
 from pyraft_fast.testing.report import Differs, text_of
 from pyraft_fast.testing.timeline import Timeline
+from pyraft_fast.worker.data import leases
 from pyraft_fast.worker.data.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
 
 M = TypeVar("M", bound=Machine)
@@ -237,6 +238,8 @@ class Cluster:
         self._term += 1
         self._assign_roles()
         self._tick()
+        if leases.is_paused(leader.node.store.databases):
+            self._tick()
 
     def _assign_roles(self) -> None:
         """A node without a majority knows no leader, as a real one does after a moment."""
@@ -282,9 +285,12 @@ class Cluster:
 
     def _reach(self) -> None:
         """Adjust to a change in which nodes are reachable."""
+        was_served = self._leader.role.serving
         self._assign_roles()
         if self._leader.is_cut and self._has_majority:
             self.change_leader()
+        elif self._has_majority and not was_served:
+            self._lead(self._leader)
         self._settle()
 
     def restart(self) -> None:

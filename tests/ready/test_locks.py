@@ -14,6 +14,7 @@ from pyraft_fast import RaftNode
 from pyraft_fast.client import AsyncClient, Client
 from pyraft_fast.errors import ClusterDown
 from pyraft_fast.ready import Lock, LockLost, Locks, NotFree
+from pyraft_fast.testing import Cluster
 from pyraft_fast.worker.waiting import Wait
 from tests.machines.test_commands import Bench
 from tests.ready.started import started
@@ -212,3 +213,15 @@ def test_clients_take_turns_with_the_program(tmp_path: Path) -> None:
         node.sync[Locks].take("a", "program", 60)
         asyncio.run(main(node, f"127.0.0.1:{node.engine.port}"))
     assert order == ["program", "thread", "coroutine"]
+
+
+def test_a_lock_outlives_an_outage_of_a_test_cluster() -> None:
+    with Cluster(Locks) as cluster:
+        locks = cluster[Locks]
+        assert locks.take("backup", "ann", 3) == 1
+        with cluster.cut(2, 3):
+            cluster.pass_time(60)
+        cluster.pass_time(2)
+        assert locks.take("backup", "bob", 3) is None
+        cluster.pass_time(2)
+        assert locks.take("backup", "bob", 3) == 2

@@ -34,6 +34,7 @@ from pyraft_fast.serving.upgrades.programs import lacking
 from pyraft_fast.serving.upgrades.standstill import UNSTATED, check_known
 from pyraft_fast.storage.snapshot import Item, Meta, items_in_steps, read_meta
 from pyraft_fast.worker.commands.once import NAME as ONCE
+from pyraft_fast.worker.data import leases
 from pyraft_fast.worker.data.agreement import Meaning, read_agreement, unpinned
 from pyraft_fast.worker.data.codes import DATABASE, PLAIN, SCRIPT, thaw_in_steps
 from pyraft_fast.worker.data.dice import Dice
@@ -88,6 +89,7 @@ class Applier:
         self._checked = host.store.outcome.log  # its commands whose outcomes are checked
         self._outcomes: OutcomeLog | None = None
         self._recorded_index = 0
+        self._are_leases_paused = False
         self._foreign = {} if foreign is None else foreign  # commands that only others have
         self._has_new_others = has_new_others  # whether another node could send a snapshot
         self.founded_ms = 0  # when the cluster was founded, if this node applied that entry
@@ -167,6 +169,8 @@ class Applier:
         host = self._host
         try:
             with host.data_lock:
+                if self._are_leases_paused:
+                    self._pause_leases(head)
                 host.store.begin(head.time_ms)
                 known = self._rows.noted if self._noting else self._rows.logged
                 self._execute(Commands(record) if head.count else None, ops, known)
@@ -186,8 +190,16 @@ class Applier:
         self._check_next(head)
         self._begin_digest(head.index)
         with self._host.data_lock:
+            if self._are_leases_paused or head.term != self.term:
+                self._pause_leases(head)
             self._host.store.begin(head.time_ms)
         self._moved(head)
+
+    def _pause_leases(self, head: Header) -> None:
+        """The time before this entry does not count for leases. An empty entry ends the pause."""
+        goes_on = head.term != self.term or head.count > 0
+        databases, gap_ms = self._host.store.databases, head.time_ms - self.time_ms
+        self._are_leases_paused = leases.pause(databases, gap_ms, goes_on)
 
     def _begin_digest(self, index: int) -> None:
         """An entry is about to apply: digest it if its turn has come."""
@@ -487,6 +499,7 @@ class Applier:
         self.term = meta.term
         self.time_ms = meta.time_ms
         self.position = 0
+        self._are_leases_paused = leases.is_paused(self._host.store.databases)
         self.commands = self.log_bytes = 0
         self.sessions.replace(meta.sessions)
         self._track.replace(meta.index, meta.digests)

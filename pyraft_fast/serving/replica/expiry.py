@@ -1,16 +1,19 @@
 """Expires keys on an idle cluster.
 
 An entry's timestamp removes the keys that are due, at the same point on every node. When there are
-no writes, the leader proposes empty batches for that, one at a time.
+no writes, the leader proposes empty batches for that, one at a time. A new leader also proposes one
+to restart the clock of leases (`worker.data.leases`).
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast.serving.replica.propose import Proposer
+from pyraft_fast.worker.data import leases
 from pyraft_fast.worker.data.store import Store
 
 CHECK_SECONDS: Final = 0.1
@@ -36,6 +39,7 @@ class Expiry:
         self._timer: asyncio.TimerHandle | None = None
         self._asked_for = 0  # the deadline the newest tick was proposed for
         self._asked_at = 0.0
+        self._resumed_at = -math.inf  # when a tick was proposed for the leases
         self._asked_behind = 0  # the applied index at that time
         self._checked_behind = -1  # the newest entry at the last check
         self._is_resting = False
@@ -56,6 +60,9 @@ class Expiry:
         self._checked_behind = self._store.version
         pause = REST_SECONDS if self._is_resting else CHECK_SECONDS
         self._timer = self._loop.call_later(pause, self._check)
+        if leases.is_paused(self._store.databases) and now - self._resumed_at > REST_SECONDS:
+            self._resumed_at = now
+            self._proposer.tick()
         if deadline is None or deadline > self._now_ms() - LATE_MS:
             return
         if deadline <= self._asked_for and now - self._asked_at < GIVE_UP_SECONDS:

@@ -138,6 +138,10 @@ class Databases:
         """The number of stores that have been created."""
         return 1 + len(self._others)
 
+    def __contains__(self, number: Number) -> bool:
+        """Whether a store other than database 0 has been created."""
+        return number in self._others
+
     def enter(self, number: Number) -> Store:
         """Return a database's store, with its time and level copied from database 0."""
         main = self._main

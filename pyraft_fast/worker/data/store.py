@@ -97,8 +97,8 @@ class Store:
 
     __slots__ = (
         "_dates", "_heap", "_others", "agreed", "agreement", "changes", "channels", "chores",
-        "data", "databases", "deadlines", "level", "libraries", "notes", "now_ms", "number",
-        "outcome", "removed", "scans", "scripts", "shift_ms", "ttl", "version", "watches",
+        "data", "databases", "deadlines", "entry_ms", "level", "libraries", "notes", "now_ms",
+        "number", "outcome", "removed", "scans", "scripts", "shift_ms", "ttl", "version", "watches",
     )  # fmt: skip
 
     def __init__(self, main: Store | None = None, number: int | str = 0) -> None:
@@ -111,6 +111,7 @@ class Store:
         self.data.pack(WARM_MAX if main is None else main.data.warm_max)
         self.removed = 0  # expired keys that `remove_due` has removed; digests include this
         self.now_ms = 0
+        self.entry_ms = 0  # the time of the last entry; a read may have moved `now_ms` past it
         self.shift_ms = 0
         self.agreement = Agreement()  # determines what commands mean
         self.agreed: Callable[[], None] | None = None  # called when the agreement changes
@@ -153,7 +154,7 @@ class Store:
         Level 1 removes them all at once. Later levels remove at most DUE_MAX per entry and hide the
         rest.
         """
-        self.now_ms = time_ms
+        self.now_ms = self.entry_ms = time_ms
         self.version += 1
         self.grow()
         for other in self._others.values():
