@@ -28,11 +28,24 @@ OK = b"+OK\r\n"
 SCRIPT = "return redis.call('set', KEYS[1], ARGV[1])"
 SHA = hashlib.sha1(SCRIPT.encode()).hexdigest()
 NUMBERS, UNTIL_MS = count(1), int(time.time() + 3000) * 1000
+PROGRAM = """
+from pyraft_fast import Machine, raft, write
+
+class Notes(Machine):
+    notes: dict[str, str]
+
+    @write
+    def put(self, key: str, value: str, number: int) -> None:
+        self.notes[key] = f"{value}{number}"
+
+raise SystemExit(raft.make_default_node(machines=[Notes]).run())
+"""
 # For each workload: the commands for one key, and their replies.
 WORKS = {
     "SET": (lambda key: [["SET", key, VALUE]], OK),
     "GET": (lambda key: [["GET", key]], f"${len(VALUE)}\r\n{VALUE}\r\n".encode()),
     "EVALSHA": (lambda key: [["EVALSHA", SHA, 1, key, VALUE]], OK),
+    "machine": (lambda key: [["NOTES.PUT", key, VALUE, next(NUMBERS)]], b"$-1\r\n"),
     "MULTI": (
         lambda key: [["MULTI"], ["SET", key, VALUE], ["EXEC"]],
         OK + b"+QUEUED\r\n*1\r\n" + OK,
@@ -67,7 +80,7 @@ def measure(process, folder, clients, name, depth):
     control(process, "--dump")
     dump = max(folder.glob("out.*"), key=lambda path: int(path.suffix[1:]))
     total = int(re.search(r"(?m)^(?:summary|totals): (\d+)", dump.read_text())[1])
-    return f"{name} P={depth}: {total // (rounds * CLIENTS * depth):,}"
+    return f"{name} C={len(clients)} P={depth}: {total // (rounds * len(clients) * depth):,}"
 
 
 def main():
@@ -75,7 +88,8 @@ def main():
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         node = Node("1", folder)
-        command = [*CALLGRIND, sys.executable, "-m", "pyraft_fast", "-i", "1", "-a", node.addr]
+        (folder / "notes.py").write_text(PROGRAM)
+        command = [*CALLGRIND, sys.executable, "notes.py", "-i", "1", "-a", node.addr]
         command += sys.argv[2:]
         env = {**os.environ, "PYTHONPATH": str(package), "PYTHONHASHSEED": "1"}
         process = stack.enter_context(subprocess.Popen(command, cwd=folder, env=env))
@@ -89,6 +103,8 @@ def main():
         for name in WORKS:
             for depth in (1, 16):
                 print(measure(process, folder, clients, name, depth), flush=True)
+        for name in ("SET", "EVALSHA", "machine"):
+            print(measure(process, folder, clients[:1], name, 1), flush=True)
         listener = stack.enter_context(socket.create_connection(address))
         listener.sendall(b"HELLO 3\r\nCLIENT TRACKING ON BCAST\r\n")
         print(measure(process, folder, clients, "SET", 16), "with broadcast tracking")
