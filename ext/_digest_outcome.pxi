@@ -115,7 +115,7 @@ cdef class Checked:
 cdef u64 changed_keys(dict touched, Stored stored, Keyspace data, Keyspace deadlines) except? 0:
     """The digest of what a plain handler has changed; see `Notes.touched_keys`."""
     cdef u64 total = 0
-    cdef u64 now
+    cdef u64 now, due
     cdef PyObject* found
     for key, before in touched.items():
         found = PyDict_GetItemWithError(data, key)
@@ -127,7 +127,8 @@ cdef u64 changed_keys(dict touched, Stored stored, Keyspace data, Keyspace deadl
             now = in_place_digest(<object> found, stored)
         if before is True or before is False or now != <u64> before:
             found = PyDict_GetItemWithError(deadlines, key)
-            total += mixed(checked(key), mixed(now, 2 if found is NULL else checked(<object> found)))
+            due = 2 if found is NULL else checked(<object> found)
+            total += mixed(checked(key), mixed(now, due))
     return total
 
 

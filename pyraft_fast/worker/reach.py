@@ -142,7 +142,7 @@ class Reach:
         # The fields of a machine are stored separately. Those of any other class form one value.
         is_machine = hasattr(kind, "machine_name") or kind in self._machine_bases
         scope = Scope(kind.__module__, is_record=not is_machine)
-        whole: list[ast.AST] = [one.slice for one in tree.bases if isinstance(one, ast.Subscript)]
+        whole: list[Any] = [one.slice for one in tree.bases if isinstance(one, ast.Subscript)]
         if not is_machine:
             whole += [*tree.bases, *tree.keywords, *tree.decorator_list]
         for node in tree.body:
@@ -159,7 +159,7 @@ class Reach:
             elif names:
                 whole.append(node)
         if whole:
-            self._waiting.append(("", ast.Tuple(whole, ast.Load()), scope))  # type: ignore[arg-type]
+            self._waiting.append(("", ast.Tuple(whole, ast.Load()), scope))
 
     def is_own(self, module: str) -> bool:
         """Whether a module belongs to the program."""
