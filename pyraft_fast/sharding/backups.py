@@ -13,10 +13,10 @@ from typing import Any
 from pyraft_fast._routing import slot_of
 from pyraft_fast.errors import StorageError, TryAgain
 from pyraft_fast.limits import SLOTS
-from pyraft_fast.sharding.chunks import shifted
 from pyraft_fast.sharding.codec import decode
+from pyraft_fast.sharding.edits import shifted
 from pyraft_fast.sharding.slots import ALL, Slots
-from pyraft_fast.sharding.state import STORE, State
+from pyraft_fast.sharding.state import KEY, STORE, State
 from pyraft_fast.storage.snapshot import Item, Meta, read_items, read_meta, write_snapshot
 from pyraft_fast.worker.data.agreement import read_agreement
 from pyraft_fast.worker.data.codes import DATABASE, KEYLESS, SCRIPT, STREAM, WATCH
@@ -81,7 +81,7 @@ def _survey(path: str) -> tuple[Slots, int]:
             continue
         if isinstance(store, int):
             counts[slot_of(item.key)] += 1
-        elif store == STORE:  # named stores follow the databases
+        elif (store, item.key) == (STORE, KEY):  # named stores follow the databases
             owned = decode(item.value, State).owned
             return owned, sum(sum(counts[first : last + 1]) for first, last in owned.ranges)
     raise StorageError("a node sent a snapshot that does not belong to a group")

@@ -1,7 +1,8 @@
 """Keys and RAFT.ONCE sessions on their way to another group.
 
 A key travels with its values in all databases, in the form that snapshots use. It replaces whatever
-the target has under that name, so a key without values is a deletion.
+the target has under that name, so a key without values is a deletion. The values of large and busy
+keys follow such a deletion as `edits`.
 """
 
 from __future__ import annotations
@@ -15,15 +16,19 @@ from msgspec import Struct, field
 from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import KIB, MOVED_KEY_BYTES_MAX
+from pyraft_fast.sharding.edits import COLLECTIONS, Editor, key_of, plain_key, put_edits, shifted
 from pyraft_fast.sharding.router import Touched
 from pyraft_fast.sharding.state import ENTRY
 from pyraft_fast.worker.commands.once import ANSWERS, SESSIONS
-from pyraft_fast.worker.data.codes import STREAM, freeze, thaw
+from pyraft_fast.worker.data.codes import STREAM, freeze
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.data.stream_codes import shift_times
 
 CHUNK_ITEMS = 1000  # which take a few milliseconds to pack or to apply
 CHUNK_BYTES: Final = 256 * KIB
+WHOLE_ITEMS_MAX = 10_000  # a longer collection goes in pieces
+SMALL_BYTES = 1 * KIB  # a key up to this size is simply copied again when it changes
+BUSY_KEYS_MAX: Final = 2000  # that are followed though not large; each may need a deadline later
 
 
 class Chunk(Struct):
@@ -31,42 +36,70 @@ class Chunk(Struct):
 
     keys: list[bytes] = field(default_factory=list)
     sessions: list[bytes] = field(default_factory=list)
+    edits: list[bytes] = field(default_factory=list)  # applied after the keys
 
 
-def take_chunk(store: Store, waiting: Touched) -> Chunk:
-    """Remove some names from `waiting` and pack their current values. Raises CommandError."""
+def take_chunk(store: Store, waiting: Touched, touched: Touched) -> Chunk:
+    """Remove some names from `waiting` and pack their current values. Raises CommandError.
+
+    `touched` records the writes. If it is an `Editor`, the chunk also gets some of its edits.
+    """
     chunk, size = Chunk(), 0
     stores = [one for one in store.databases.selectable() if one.data]
+    editor = touched if isinstance(touched, Editor) else None
     for names, items, pack in (
-        (waiting.keys, chunk.keys, partial(_pack_key, stores)),
+        (waiting.keys, chunk.keys, partial(_take_key, stores, touched)),
         (waiting.sessions, chunk.sessions, partial(_pack_session, store)),
     ):
         while names and len(items) < CHUNK_ITEMS and size < CHUNK_BYTES:
+            if editor is not None and editor.is_copying:
+                break
             item = pack(names.popitem()[0])
             items.append(item)
             size += len(item)
+    if editor is not None:
+        chunk.edits = editor.take(CHUNK_ITEMS, CHUNK_BYTES)
     return chunk
 
 
-def _plain(key: Any) -> Any:
-    """Programs may use tuples as keys, which msgpack would turn into lists."""
-    return key if type(key) is str else list(freeze(key))
+def _take_key(stores: list[Store], touched: Touched, key: Any) -> bytes:
+    touched.keys.pop(key, None)
+    touched.followed.pop(key, None)
+    if not isinstance(touched, Editor):
+        return _checked(key, _pack_key(stores, key))
+    if not any(_is_long(dict.get(store.data, key)) for store in stores):
+        packed = _pack_key(stores, key)
+        if len(packed) <= CHUNK_BYTES:
+            is_busy = touched.meets_busy_keys and len(packed) > SMALL_BYTES
+            if not is_busy or len(touched.followed) >= BUSY_KEYS_MAX:
+                return packed
+            touched.follow(key, [])
+            return _pack_key(stores, key, has_deadlines=False)
+    touched.follow(key, stores)
+    return _checked(key, packb([plain_key(key)]))
 
 
-def _key(plain: Any) -> Any:
-    return plain if type(plain) is str else thaw(*plain)
+def _is_long(value: Any) -> bool:
+    return type(value) in COLLECTIONS and len(value) > WHOLE_ITEMS_MAX
 
 
-def _pack_key(stores: list[Store], key: Any) -> bytes:
-    item = [_plain(key)]
+def _checked(key: Any, packed: bytes) -> bytes:
+    if len(packed) > MOVED_KEY_BYTES_MAX:
+        raise CommandError(
+            f"key {key!r:.100} has more than {MOVED_KEY_BYTES_MAX:,} bytes; larger values move "
+            "after RAFT.UPGRADE in both groups"
+        )
+    return packed
+
+
+def _pack_key(stores: list[Store], key: Any, has_deadlines: bool = True) -> bytes:
+    item = [plain_key(key)]
     for store in stores:
         if key in store.data:
             code, value = freeze(dict.__getitem__(store.data, key))  # a packed value stays packed
-            item.append([store.number, code, value, store.deadlines.get(key)])
-    packed = packb(item)
-    if len(packed) > MOVED_KEY_BYTES_MAX:
-        raise CommandError(f"key {key!r:.100} has more than {MOVED_KEY_BYTES_MAX:,} bytes")
-    return packed
+            deadline = store.deadlines.get(key) if has_deadlines else None
+            item.append([store.number, code, value, deadline])
+    return packb(item)
 
 
 def _pack_session(store: Store, name: str) -> bytes:
@@ -79,7 +112,7 @@ def put_chunk(store: Store, chunk: Chunk, ahead_ms: int) -> None:
     """Apply a chunk from a group whose clock is `ahead_ms` behind ours. Raises RaftException."""
     names, by_database = [], defaultdict(list)
     for plain, *values in map(unpackb, chunk.keys):
-        names.append(_key(plain))
+        names.append(key_of(plain))
         for number, *value in values:
             by_database[number].append((names[-1], *value))
     databases = store.databases
@@ -89,6 +122,7 @@ def put_chunk(store: Store, chunk: Chunk, ahead_ms: int) -> None:
     for number, items in by_database.items():
         databases.change(number, ENTRY, partial(_put_keys, items, ahead_ms))
     databases.change(SESSIONS, ENTRY, partial(_put_sessions, chunk.sessions, ahead_ms))
+    put_edits(store, chunk.edits, ahead_ms)
 
 
 def _put_keys(items: list[Any], ahead_ms: int, store: Store) -> None:
@@ -96,11 +130,6 @@ def _put_keys(items: list[Any], ahead_ms: int, store: Store) -> None:
         if code == STREAM:
             shift_times(value, ahead_ms)
         store.load_item(key, code, value, shifted(deadline, ahead_ms))
-
-
-def shifted(deadline: int | None, ahead_ms: int) -> int | None:
-    """Convert a deadline to another log's clock. A negative one is by the wall clock, and stays."""
-    return deadline if deadline is None or deadline < 0 else max(0, deadline + ahead_ms)
 
 
 def _put_sessions(items: list[bytes], ahead_ms: int, sessions: Store) -> None:
@@ -120,14 +149,14 @@ def take_names(names: list[Any]) -> list[bytes]:
     packed: list[bytes] = []
     size = 0
     while names and len(packed) < CHUNK_ITEMS and size < CHUNK_BYTES:
-        packed.append(packb(_plain(names.pop())))
+        packed.append(packb(plain_key(names.pop())))
         size += len(packed[-1])
     return packed
 
 
 def delete_names(store: Store, packed: list[bytes]) -> None:
     """Delete keys from all databases."""
-    _delete(store, [_key(unpackb(name)) for name in packed])
+    _delete(store, [key_of(unpackb(name)) for name in packed])
 
 
 def _delete(main: Store, names: list[Any]) -> None:

@@ -16,6 +16,7 @@ from pyraft_fast.sharding.slots import Slots
 from pyraft_fast.sharding.state import FIRST
 from pyraft_fast.sharding.trust import Proof
 from pyraft_fast.sharding.views import View
+from pyraft_fast.worker.admin.cluster import replicas_in
 from pyraft_fast.worker.commands.functions import do_function
 from pyraft_fast.worker.records import Commands
 from pyraft_fast.worker.words import (
@@ -72,6 +73,8 @@ class GroupCommands:
             "MIGRATESLOTS": (self._migrate, 0),
             "GETSLOTMIGRATIONS": (lambda _: self._read(lambda: View(agent).migrations()), 2),
             "CANCELSLOTMIGRATIONS": (lambda _: self._confirm(self._replica.log, "cancel"), 2),
+            "REPLICAS": (self._replicas, 3),
+            "SLAVES": (self._replicas, 3),
             "FORGET": (self._forget, 3),
             "HELP": (self._help, 2),
         }
@@ -129,6 +132,9 @@ class GroupCommands:
     def _help(self, words: Words) -> list[Status]:
         return [Status(f"CLUSTER {name}") for name in (*VIEWS, *self._subcommands)]
 
+    def _replicas(self, words: Words) -> list[str]:
+        return replicas_in(View(self._agent).nodes(), str(words[2]))
+
     def _keys(self, word: Any) -> list[Any]:
         slot, store = _slot(word), self._router.store
         slots = Slots.of([(slot, slot)]) & self._router.joined.owned
@@ -155,7 +161,8 @@ class GroupCommands:
         while at < len(words) or not wanted:
             ends = (end for end in range(at + 3, len(words) - 1, 2) if option(words[end]) == "NODE")
             end = next(ends, None)
-            if end is None or option(words[at]) != "SLOTSRANGE":
+            # valkey-cli 9.1 sends a zero byte after this word.
+            if end is None or option(words[at]).rstrip("\0") != "SLOTSRANGE":
                 raise syntax_error()
             numbers = [_slot(word) for word in words[at + 1 : end]]
             try:

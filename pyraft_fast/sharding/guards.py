@@ -42,9 +42,7 @@ def guarded(router: Router, name: str, handler: Handler, run: Handler, writes: b
         if error is not None:
             raise error
         router.check(router.slot(name, words))
-        if writes:
-            router.note_write(name, words)
-        return run(node, words)
+        return router.run_write(name, run, node, words) if writes else run(node, words)
 
     def once(node: Any, words: Words) -> Any:
         carried = words[CARRIED:]
@@ -104,8 +102,7 @@ def _watch(router: Router, run: Handler, node: Any, words: Words) -> Any:
 
 def _evict(router: Router, run: Handler, node: Any, words: Words) -> Any:
     words = [*words[:2], *filter(router.serves, words[2:])]
-    router.note_write(keys.EVICT, words)
-    return run(node, words)
+    return router.run_write(keys.EVICT, run, node, words)
 
 
 def _flush(router: Router, run: Handler, node: Any, words: Words) -> Any:

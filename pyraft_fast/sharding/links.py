@@ -6,6 +6,7 @@ the right address. Any member can answer. `requests` has the verbs.
 
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 from typing import Any, Final
 
@@ -24,13 +25,15 @@ from pyraft_fast.errors import (
 from pyraft_fast.limits import MIB
 from pyraft_fast.sharding.codec import decode, encode
 from pyraft_fast.sharding.replica import Replica
-from pyraft_fast.sharding.state import FIRST
+from pyraft_fast.sharding.state import FIRST, Claim
 from pyraft_fast.sharding.trust import Trust
 from pyraft_fast.worker.words import raw
 
 CALL_SECONDS: Final = 3.0  # a healthy node answers within 2.5
 LONG_CALL_SECONDS: Final = 30.0  # for more than a MiB
 CONNECT_SECONDS: Final = 1.0
+WATCH_SECONDS: Final = 0.1
+ANNOUNCE_SECONDS: Final = 0.05  # part of a move's pause, so a hung node must not hold it up
 IDLE_LINES_MAX: Final = 4  # per address
 NOT_REPEATED: Final = frozenset({"change", "write"})  # all other verbs are idempotent
 
@@ -66,10 +69,11 @@ class Links:
             raise failure
         receiver = state.directory.groups[group].token if state.cluster else ""
         words = "CALL", state.token, receiver, verb, payload
+        watched = None if verb in NOT_REPEATED else group
         for address in self._addresses(group):
             try:
                 limit = LONG_CALL_SECONDS if len(payload) > MIB else seconds
-                return decode(await self._exchange(address, limit, words), kind)
+                return decode(await self._exchange(address, limit, words, watched), kind)
             except (CommandError, OutOfMemory):
                 raise
             except RaftException as error:
@@ -80,6 +84,21 @@ class Links:
                 if isinstance(error, Uncertain) and verb in NOT_REPEATED:
                     break
         raise failure
+
+    async def announce(self, claims: list[Claim]) -> None:
+        """Tell every node that is up who has these slots. The others learn it from their polls."""
+        replica, state, calls = self._replica, self._replica.router.joined, []
+        for group, report in replica.router.topology.reports.items():
+            receiver = state.directory.groups[group].token
+            words = "CALL", state.token, receiver, "claims", encode([claims])
+            calls += [
+                replica.spawn(self._exchange(member.address, CALL_SECONDS, words, None))
+                for member in report.members
+                if report.is_serving and member.id not in report.down
+            ]
+        until = replica.loop.time() + ANNOUNCE_SECONDS
+        while replica.loop.time() < until and not all(call.done() for call in calls):
+            await asyncio.sleep(0.001)
 
     def _addresses(self, group: int) -> list[str]:
         """The leader comes first, unless it has failed within the last few seconds."""
@@ -95,7 +114,23 @@ class Links:
         self._failed[group] = failed
         return sorted(dict.fromkeys(known), key=lambda address: failed.get(address, 0.0))
 
-    async def _exchange(self, address: str, seconds: float, words: tuple[Any, ...]) -> bytes:
+    def _leader_of(self, group: int | None) -> str | None:
+        report = None if group is None else self._replica.router.topology.reports.get(group)
+        return None if report is None else report.members[0].address
+
+    async def _exchange(
+        self, address: str, seconds: float, words: tuple[Any, ...], watched: int | None
+    ) -> bytes:
+        """Make one call. If it goes to the leader of `watched`, it ends when that is replaced."""
+        timer: asyncio.TimerHandle | None = None
+
+        def watch() -> None:
+            nonlocal timer
+            if self._leader_of(watched) == address:
+                timer = self._replica.loop.call_later(WATCH_SECONDS, watch)
+            elif timer is not None:
+                line.close("its group has another leader")
+
         idle = self._idle.setdefault((address, seconds), [])
         idle[:] = [line for line in idle if line.is_open]
         try:
@@ -103,10 +138,13 @@ class Links:
         except OSError as error:
             raise ClusterDown(str(error)) from None
         try:
+            watch()
             return await _ask(line, *words)
         except OSError as error:
             raise Uncertain(str(error)) from None
         finally:
+            if timer is not None:
+                timer.cancel()
             if len(idle) < IDLE_LINES_MAX and not self._replica.is_stopped:
                 idle.append(line)
             else:

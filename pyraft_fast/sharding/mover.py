@@ -13,13 +13,15 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from pyraft_fast._routing import keys_in
-from pyraft_fast.errors import SURELY_NOT, RaftException, TryAgain, Uncertain
-from pyraft_fast.sharding import chunks
+from pyraft_fast.errors import SURELY_NOT, CommandError, RaftException, TryAgain, Uncertain
+from pyraft_fast.limits import MIB
+from pyraft_fast.sharding import chunks, edits
+from pyraft_fast.sharding.edits import Editor
 from pyraft_fast.sharding.links import Links
 from pyraft_fast.sharding.replica import Replica
 from pyraft_fast.sharding.router import Touched
 from pyraft_fast.sharding.slots import ALL, Slots
-from pyraft_fast.sharding.state import FROZEN, Attempt
+from pyraft_fast.sharding.state import FROZEN, Attempt, Claim
 from pyraft_fast.worker.commands.once import SESSIONS
 from pyraft_fast.worker.data.store import Store
 
@@ -27,6 +29,7 @@ PAGE_KEYS = 2000  # listed per step
 ROUNDS_MAX: Final = 30  # of copying changes, before the slots freeze regardless
 HOLD_SECONDS: Final = 0.025  # that clients wait at a time, if they write faster than we copy
 RELEASE_SECONDS: Final = 0.002
+BACKLOG_BYTES_MAX: Final = 64 * MIB  # of edits, before clients are slowed down
 HEARTBEAT_SECONDS: Final = 1.0  # between chunks, however few keys are found
 RETRY_SECONDS = 1.0  # after a failed attempt
 
@@ -92,6 +95,8 @@ async def _end(replica: Replica, links: Links, attempt: Attempt, error: RaftExce
     if move.phase != FROZEN:
         await replica.log("abort", number, message, may_retry)
     is_taken = await links.call(move.target, "settle", number, message, kind=bool)
+    if is_taken:
+        await links.announce([Claim(attempt.epoch, move.target, move.slots)])
     await replica.log("finish", number, is_taken, message, may_retry)
     if not is_taken:
         replica.host.log_warn(f"slots {move.slots} did not move to group {move.target}: {message}")
@@ -105,24 +110,33 @@ class Transfer:
         self._router = replica.router
         self._loads = replica.loads
         self._touched = Touched()
+        self._editor = Editor()  # stays empty unless it takes the place of `_touched`
+        self._is_losing = False  # clients write faster than we copy
         self._place = 0  # of the next chunk
         self._sent_at = self._held_at = replica.loop.time()
 
     async def run(self) -> None:
         """Move the slots. Raises RaftException, and then the attempt has yet to be ended."""
         replica, attempt, move = self._replica, self._attempt, self._attempt.move
+        with contextlib.suppress(CommandError):  # from a release that does not know the question
+            level = await self._links.call(move.target, "level", kind=int)
+            if level == self._router.store.level >= edits.LEVEL:
+                self._touched = self._editor
         self._router.touched = self._touched
         try:
             await self._links.call(move.target, "import", attempt)
             await self._copy_all()
+            await self._links.announce([])  # opens the connections before the pause
             await self._copy_changes()
             # Let the commands that this node has admitted finish, so that none is overtaken.
             self._hold()
             await replica.catch_up()
             await replica.log("freeze", attempt.number)
-            await self._send(self._touched, is_final=True)
-            while self._touched:
-                await self._send(self._touched, is_final=True)
+            self._editor.freeze(list(self._router.store.databases.selectable()))
+            while not await self._send(self._touched, is_final=True):
+                pass
+            # Clients that we send away ask any node where to go.
+            await self._links.announce([Claim(attempt.epoch, move.target, move.slots)])
             await replica.log("finish", attempt.number, True, "", False)
         finally:
             self._router.touched = None
@@ -143,46 +157,58 @@ class Transfer:
             for page in pages(self._replica, stores, slots):
                 names.update(dict.fromkeys(page))
                 while len(waiting) >= chunks.CHUNK_ITEMS:
-                    await self._send(waiting)
+                    await self._copy(waiting)
                 if self._replica.loop.time() - self._sent_at > HEARTBEAT_SECONDS:
-                    await self._send(waiting)
+                    await self._copy(waiting)
                 await asyncio.sleep(0)
-        while waiting:
-            await self._send(waiting)
+        while waiting or self._editor.is_copying:
+            await self._copy(waiting)
 
     async def _copy_changes(self) -> None:
         """Copy what has changed, round after round, until one chunk is enough for a round."""
-        touched, is_losing = self._touched, False
+        touched, editor = self._touched, self._editor
         for _ in range(ROUNDS_MAX):
-            waiting, count, place = Touched(), len(touched), self._place
+            waiting, count, place, goal = Touched(), self._behind, self._place, editor.queued
             waiting.keys, touched.keys = touched.keys, {}
             waiting.sessions, touched.sessions = touched.sessions, {}
-            while waiting:
-                if is_losing:
-                    await self._slow_clients()
-                await self._send(waiting)
-            if self._place - place <= 1 and len(touched) <= chunks.CHUNK_ITEMS:
+            while waiting or editor.is_copying or editor.taken < goal:
+                await self._copy(waiting)
+            editor.meets_busy_keys = True
+            is_short = self._place - place <= 1
+            if is_short and self._behind <= chunks.CHUNK_ITEMS:
                 return
-            is_losing = is_losing or 4 * len(touched) > 3 * count
+            self._is_losing |= self._behind > chunks.CHUNK_ITEMS and 4 * self._behind > 3 * count
 
-    async def _slow_clients(self) -> None:
-        if self._touched.holds_clients and self._replica.loop.time() > self._held_at + HOLD_SECONDS:
+    @property
+    def _behind(self) -> int:
+        return len(self._touched) + self._editor.queued - self._editor.taken
+
+    async def _copy(self, waiting: Touched) -> None:
+        """Send a chunk before the freeze, and slow clients down if that is necessary."""
+        is_slowing = self._is_losing or self._editor.queued_bytes > BACKLOG_BYTES_MAX
+        is_over = self._replica.loop.time() > self._held_at + HOLD_SECONDS
+        if self._touched.holds_clients and (is_over or not is_slowing):
             self._touched.holds_clients = False
             self._replica.resume_clients()
             await asyncio.sleep(RELEASE_SECONDS)
-        self._hold()
+        if is_slowing:
+            self._hold()
+        await self._send(waiting)
 
     def _hold(self) -> None:
         if not self._touched.holds_clients:
             self._touched.holds_clients, self._held_at = True, self._replica.loop.time()
 
-    async def _send(self, waiting: Touched, is_final: bool = False) -> None:
+    async def _send(self, waiting: Touched, is_final: bool = False) -> bool:
+        """Send a chunk, and return whether the target has taken the slots with it."""
         replica, attempt = self._replica, self._attempt
         _check_data(replica, self._loads)  # a snapshot skips entries, whose writes we would miss
         if self._router.joined.export is not attempt:
             raise TryAgain("the source has ended the attempt")
         with replica.host.data_lock:
-            chunk = chunks.take_chunk(self._router.store, waiting)
-        arguments = attempt.number, self._place, chunk, is_final and not waiting
+            chunk = chunks.take_chunk(self._router.store, waiting, self._touched)
+        is_last = is_final and not (waiting or self._editor.has_edits)
+        arguments = attempt.number, self._place, chunk, is_last
         await self._links.call(attempt.move.target, "put", *arguments)
         self._place, self._sent_at = self._place + 1, replica.loop.time()
+        return is_last

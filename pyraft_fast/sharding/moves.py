@@ -3,7 +3,7 @@
     source                                  target
     plan      the move is queued
     export    an attempt begins     ---->   import    its keys will be hidden
-                                    ---->   put ...   the keys, then those that changed
+                                    ---->   put ...   the keys, then their changes
     freeze    commands stop         ---->   put       the last changes. This is the decision:
                                                       the target serves the slots from here on
     finish    commands get MOVED
@@ -24,6 +24,7 @@ from pyraft_fast._routing import keys_in
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.limits import MOVES_MAX
 from pyraft_fast.sharding.chunks import Chunk, delete_names, put_chunk
+from pyraft_fast.sharding.edits import take_parts
 from pyraft_fast.sharding.slots import NONE, Slots
 from pyraft_fast.sharding.state import (
     CANCELLED,
@@ -203,6 +204,7 @@ class Moves:
         state.closed[token] = max(number, state.closed.get(token, 0))
         if incoming := self._importing(token, number):
             state.incoming = None
+            take_parts(self.store)
             self._discard(incoming.attempt.move.slots)
             self._record(incoming.attempt.move, FAILED, message)
         return state.taken.get(token) == number

@@ -16,7 +16,7 @@ from pyraft_fast.sharding.moves import can_import
 from pyraft_fast.sharding.replica import Replica
 from pyraft_fast.sharding.shared import Shared
 from pyraft_fast.sharding.slots import ALL, Slots
-from pyraft_fast.sharding.state import FIRST, Attempt, Listing, Number
+from pyraft_fast.sharding.state import FIRST, Attempt, Claim, Listing, Number
 from pyraft_fast.sharding.topology import Report
 
 MEMORY_SHARE_MAX: Final = 0.9  # arriving keys cannot be evicted, and would push out all others
@@ -49,6 +49,9 @@ class Request:
     async def do_report(self) -> Report:
         return self._gossip.report()
 
+    async def do_claims(self, claims: list[Claim]) -> None:
+        self._router.topology.learn(claims)
+
     async def do_publish(self, sender: str, serial: int, messages: bytes) -> None:
         await self._replica.log(PUBLISH, sender, serial, messages)
 
@@ -65,13 +68,16 @@ class Request:
             await self.do_settle(old.number, "the source has ended the attempt")
         return can_import(state, slots) and state.directory.version >= version
 
+    async def do_level(self) -> int:
+        return self._router.store.level
+
     async def do_import(self, attempt: Attempt) -> None:
         await self._replica.log("import", attempt)
 
     async def do_put(self, number: int, place: int, chunk: Chunk, is_last: bool) -> None:
         limit = self._replica.settings.memory_bytes_max
         is_tight = limit and self._replica.used_bytes() > MEMORY_SHARE_MAX * limit
-        if chunk.keys and (is_tight or self._router.store.databases.gate.is_full):
+        if (chunk.keys or chunk.edits) and (is_tight or self._router.store.databases.gate.is_full):
             raise OutOfMemory("the target is too close to its maxmemory")
         await self._replica.log("put", self._sender, number, place, chunk, is_last)
 

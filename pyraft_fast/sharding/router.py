@@ -7,11 +7,11 @@ Only the second check is needed for safety, and it depends on replicated state a
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from pyraft_fast._routing import CROSS_SLOT, NO_SLOT, Route, slot_of
+from pyraft_fast.compiled import mypyc_attr
 from pyraft_fast.errors import ClusterDown, CommandError, CrossSlot, RaftException, TryAgain
 from pyraft_fast.limits import SLOTS
 from pyraft_fast.sharding.codec import decode, encode
@@ -36,6 +36,7 @@ from pyraft_fast.worker.words import Handler, Words
 # The status of a slot. Commands run in the first two.
 SERVED, LEAVING, HALTED, ARRIVING, ELSEWHERE = range(5)
 WAIT_SECONDS: Final = 1.5  # for a move to finish, or for the group to join
+BRIEF_WAIT_SECONDS: Final = 0.05  # keeps clients from spinning
 # A group that has not joined does not know the cluster's users, so it runs nothing else.
 BEFORE_JOINING: Final = frozenset({"multi", "ping", "quit", "raft.link", "reset"})
 
@@ -46,16 +47,28 @@ def _shows_map(name: str, words: Words) -> bool:
     return name == "raft.groups"
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class Touched:
     """The keys and RAFT.ONCE sessions that have changed since a move last copied them."""
 
     def __init__(self) -> None:
         self.keys: dict[Any, None] = {}
         self.sessions: dict[str, None] = {}
+        self.followed: dict[Any, object] = {}  # keys whose writes are passed on; see `edits`
         self.holds_clients = False  # new commands on the moving slots wait at this node
 
     def __len__(self) -> int:
         return len(self.keys) + len(self.sessions)
+
+    def touch(self, key: Any) -> None:
+        """Have a key copied anew."""
+        self.keys[key] = None
+        self.followed.pop(key, None)
+
+    def record(self, store: Store, name: str, words: Words, keys: list[Any], result: Any) -> None:
+        """Take note of a write to moving keys, which has returned or raised `result`."""
+        for key in keys:
+            self.touch(key)
 
 
 class Router:
@@ -73,6 +86,7 @@ class Router:
         self.relayed: dict[str, int] = {}  # the last batch of messages from each foreign node
         self._gate = store.databases.gate
         self._switched = switched
+        self._frozen_at = 0.0
         self._routes: dict[str, Route | None] = {}
         self._script_slot: int | None = None  # while a script runs
         self._script_table = bytearray([ELSEWHERE]) * SLOTS  # `table`, for that slot alone
@@ -108,6 +122,8 @@ class Router:
 
     def _follow(self, state: State) -> None:
         before, self.state = self.state, state
+        if HALTED not in self.table:
+            self._frozen_at = self._gate.clock()
         self.table[:] = bytes([ELSEWHERE]) * SLOTS
         state.owned.mark(self.table, SERVED)
         if state.export is not None:
@@ -178,7 +194,10 @@ class Router:
         status = self.table[slot]
         is_held = status == LEAVING and self.touched is not None and self.touched.holds_clients
         if (status == HALTED or is_held) and not caller.is_queueing:
-            return self._wait(caller, TryAgain(f"slot {slot} is moving to another group"))
+            # A connection's later commands wait too, so a freeze that lasts gets quick refusals.
+            seconds = WAIT_SECONDS - (self._gate.clock() - self._frozen_at) * (status == HALTED)
+            moving = TryAgain(f"slot {slot} is moving to another group")
+            return self._wait(caller, moving, max(seconds, BRIEF_WAIT_SECONDS))
         # This node may be behind its own group. Then a redirection would bounce back, so the
         # command goes on to the check that sees current data.
         may_be_ours = status == ARRIVING or self.topology.owners[slot] == self.state.number
@@ -196,10 +215,10 @@ class Router:
             return None
         return self._wait(caller, self._not_joined())
 
-    def _wait(self, caller: Caller, error: RaftException) -> Any:
+    def _wait(self, caller: Caller, error: RaftException, seconds: float = WAIT_SECONDS) -> Any:
         if self._gate.closed is not None or not caller.wait_seconds:
             return self._gate.closed or error
-        return self._gate.wait(caller, error, WAIT_SECONDS)
+        return self._gate.wait(caller, error, seconds)
 
     def unknown(self, words: Words) -> RaftException | None:
         """The redirection for a command that this node lacks, if group 0 has it."""
@@ -229,17 +248,29 @@ class Router:
         """Whether commands on this key may run here now."""
         return self.table[slot_of(key)] <= LEAVING
 
-    def note_write(self, name: str, words: Words) -> None:
-        """Record the keys of a write, if this node is copying them."""
+    def run_write(self, name: str, run: Handler, node: Any, words: Words) -> Any:
+        """Run a write, and record what it did if this node is copying its keys."""
         touched = self.touched
         if touched is None:
-            return
-        for key in keys_of(name, words):
-            if self.table[slot_of(key)] == LEAVING:
-                if name == ONCE:
-                    touched.sessions[str(words[1])] = None
-                with contextlib.suppress(TypeError):  # unhashable, so its handler fails as well
-                    touched.keys[key] = None
+            return run(node, words)
+        keys = [key for key in keys_of(name, words) if self.table[slot_of(key)] == LEAVING]
+        if keys and name == ONCE:  # the write that it carries comes here too
+            touched.sessions[str(words[1])] = None
+        keys = [key for key in keys if not isinstance(key, (list, dict))]  # those are no keys
+        if not keys or name == ONCE:
+            return run(node, words)
+        given = list(words)
+        try:
+            result = run(node, words)
+        except RaftException as error:
+            touched.record(node.store, name, given, keys, error)
+            raise
+        except BaseException:
+            for key in keys:
+                touched.touch(key)
+            raise
+        touched.record(node.store, name, given, keys, result)
+        return result
 
     def run_script(self, name: str, run: Handler, node: Any, words: Words) -> Any:
         """Run a script's command, and keep its calls in the slot of its keys."""
@@ -274,13 +305,12 @@ class Router:
         self._confine_script(slot)
         if name not in self._gate.script_routes and name not in REFUSABLE:
             self._gate.script_routes[name] = make_route(name, self._script_table)
-        if command.write:
-            self.note_write(name, words)
         return None
 
     def _expired(self, key: Any) -> bool:
         """Whether clients must not hear of an expired key, because another group has it."""
         status = self.table[slot_of(key)]
-        if status == LEAVING and self.touched is not None:
-            self.touched.keys[key] = None  # its copy lives a little longer, and must not return
+        touched = self.touched
+        if touched is not None and (status == LEAVING or key in touched.followed):
+            touched.touch(key)  # its copy lives a little longer, and must not return
         return status >= ARRIVING

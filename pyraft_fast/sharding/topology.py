@@ -53,7 +53,7 @@ class Topology:
         self.unconfirmed = (self.unconfirmed | outdated) & groups.keys()
         self.lost = (self.lost - outdated) & groups.keys()
         self._listings = groups
-        self._learn(state.claims)
+        self.learn(state.claims)
 
     def _is_outdated(self, number: int, listing: Listing) -> bool:
         """Whether a listing is news, and contradicts the leader in the group's last report."""
@@ -70,9 +70,10 @@ class Topology:
             self.unconfirmed.discard(number)
             self.lost.discard(number)
             if report.claims != self.claims:
-                self._learn(report.claims)
+                self.learn(report.claims)
 
-    def _learn(self, claims: Iterable[Claim]) -> None:
+    def learn(self, claims: Iterable[Claim]) -> None:
+        """Take in claims, unless newer ones are known."""
         newest = merged([*self.claims, *claims])
         if newest != self.claims:
             self.claims = newest

@@ -44,7 +44,7 @@ class View:
         for _, report, slots in self._groups:
             master, *replicas = report.members
             shown = [master, *(one for one in replicas if _is_up(report, one))]
-            nodes = [[*split_addr(one.address), one.id, []] for one in shown]
+            nodes = [[*split_addr(one.address), one.id, Map({})] for one in shown]
             found += [[first, last, *nodes] for first, last in slots.ranges]
         return sorted(found)
 

@@ -49,7 +49,7 @@ class Group:
         return guarded(self.router, words[0], function, function, writes)(self.node, words)
 
     def changes(self):
-        return chunks.take_chunk(self.store, self.router.touched)
+        return chunks.take_chunk(self.store, self.router.touched, self.router.touched)
 
     def save(self, path):
         meta = Meta(0, 1, 1, 0, b"", {}, 0, agreement=self.store.agreement.encode())
@@ -236,6 +236,7 @@ def test_every_command_on_data_has_a_rule():
         "raft.clock",
         "raft.end",
         "raft.shutdown",
+        "raft.state",
         "raft.upgrade",
         "script",
     ]

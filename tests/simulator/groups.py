@@ -20,7 +20,7 @@ from unittest.mock import patch
 from pyraft_fast._routing import slot_of
 from pyraft_fast.errors import ReplyError
 from pyraft_fast.settings import Settings
-from pyraft_fast.sharding import agent, chunks, links, mover
+from pyraft_fast.sharding import agent, chunks, edits, links, mover
 from pyraft_fast.sharding.slots import ALL
 from pyraft_fast.sharding.state import FROZEN
 from tests.core.invariants import require
@@ -33,6 +33,21 @@ from tests.simulator.shape import Options
 
 FAULT_SECONDS, HEAL_SECONDS, PATIENCE_SECONDS = 8.0, 60.0, 3.0
 KEYS = [f"{sort}{number}" for sort in "rcl" for number in range(3)]  # registers, counters, locks
+# Counters inside collections: the commands that fill one, count up, and read the count.
+BALLAST = [f"item{number}" for number in range(12)]
+COLLECTIONS = {
+    "hash": (
+        ["hset", *(word for one in BALLAST for word in (one, one))],
+        ["hincrby", "n", 1],
+        ["hget", "n"],
+    ),
+    "list": (["rpush", *BALLAST], ["rpush", "more"], ["llen"]),
+    "zset": (
+        ["zadd", *(word for one in BALLAST for word in (0, one))],
+        ["zincrby", 1, "n"],
+        ["zscore", "n"],
+    ),
+}
 RESTING = [f"rest{number}" for number in range(6)]  # written once, before the first move
 REFUSALS = ("MOVED", "TOOLATE", *lines.SURELY_NOT)
 LEFT_OUT = ("another program", "moved")  # groups that all change address at once lose each other
@@ -75,6 +90,7 @@ class Link:
     def __init__(self, pair, line, silence):
         self.pair, self.line, self.silence = pair, line, silence
         self.is_open = True
+        self.end = lambda value: None  # of the call under way
 
     def ask(self, data):
         loop, harness = asyncio.get_running_loop(), self.pair.world.harness
@@ -89,6 +105,8 @@ class Link:
             else:
                 answer.set_result(value)
 
+        self.end = end
+
         def send():
             if self.line.ended.done():
                 reply.set_result(LOST)
@@ -102,8 +120,9 @@ class Link:
         loop.call_later(0.001 if is_reset else self.silence, end, LOST)
         return [answer]
 
-    def close(self):
+    def close(self, why=""):
         self.is_open = False
+        self.end(LOST)
 
 
 class Pair:
@@ -162,10 +181,13 @@ class Pair:
 
     async def call(self, words, form="plain", session=()):
         """Run a command until it is answered or in doubt, and record the outcome."""
-        began, node, has_doubts = self.world.now, None, False
+        began, node, has_doubts, sent = self.world.now, None, False, words
+        if words[1] in COLLECTIONS:
+            name, *arguments = COLLECTIONS[words[1]][1 if words[0] == "incr" else 2]
+            sent = [name, words[1], *arguments]
         while True:
             node = node or self.random.choice([one for one in self.machines() if one.service])
-            replies = await self.send(node, *self.wrap(form, words, session, node))
+            replies = await self.send(node, *self.wrap(form, sent, session, node))
             reply, node = replies[-1], None
             if form == "once" and self.is_stormy and self.random.random() < 0.2:
                 reply = LOST
@@ -183,16 +205,26 @@ class Pair:
             else:
                 value = reply[0] if form in ("multi", "mixed") else reply
                 require(not isinstance(value, ReplyError), "EXEC is refused as a whole", reply)
+                if words[1] in COLLECTIONS:
+                    count = int(float(value or 0)) - len(BALLAST) * (words[1] == "list")
+                    value = count if words[0] == "incr" else str(count) if count else None
                 ending = self.world.now, Outcome.OK, value
                 self.counts["repeated writes"] += has_doubts and form == "once"
                 break
             await asyncio.sleep(0.005)
         self.history.append(Operation(words[1], words[0], [*words, None][2], began, *ending))
 
+    async def fill(self, key):
+        name, *arguments = COLLECTIONS[key][0]
+        while True:
+            for group in self.groups:
+                if await self.send(group.leader(), [name, key, *arguments]) == [len(BALLAST)]:
+                    return
+
     async def client(self, name):
         number, choice = 0, self.random.choice
         while self.is_stormy:
-            number, key = number + 1, choice(KEYS)
+            number, key = number + 1, choice([*KEYS, *COLLECTIONS])
             writes = {
                 "r": ["set", key, f"{name}.{number}"],
                 "c": ["incr", key],
@@ -202,7 +234,8 @@ class Pair:
                 await self.call(["get", key], choice(["plain", "multi"]))
             else:
                 form = choice(["plain", "multi", "mixed", "script", "once", "once"])
-                await self.call(writes[key[0]], form, (name, number))
+                words = writes["c" if key in COLLECTIONS else key[0]]
+                await self.call(words, form, (name, number))
             await asyncio.sleep(self.random.random() * 0.04)
 
     async def operator(self):
@@ -265,6 +298,7 @@ class Pair:
             group.found()
         self.wait("both groups join", self.is_at_rest)
         self.finish("keys are set", [self.spawn(self.call(["set", key, key])) for key in RESTING])
+        self.finish("collections are filled", [self.spawn(self.fill(key)) for key in COLLECTIONS])
         self.is_stormy = True
         actors = [self.operator(), self.saboteur(), *(self.client(f"c{n}") for n in range(5))]
         tasks = [self.spawn(actor) for actor in actors]
@@ -276,7 +310,8 @@ class Pair:
             group.nemesis.heal()
         self.wait("the groups heal", lambda: all(g.operator.is_settled() for g in self.groups))
         self.finish("every client is answered", tasks)
-        self.finish("keys are read", [self.spawn(self.call(["get", k])) for k in KEYS + RESTING])
+        keys = [*KEYS, *RESTING, *COLLECTIONS]
+        self.finish("keys are read", [self.spawn(self.call(["get", key])) for key in keys])
         self.wait("every move ends", self.is_at_rest)
         self.judge()
 
@@ -290,6 +325,11 @@ class Pair:
             require(all(one == data[0] for one in data), "the same data on every node", data)
             flags = group.state.owned.flags
             require(all(flags[slot_of(key)] for key in data[0]), "no key is left behind", data[0])
+            for key in filter(data[0].__contains__, COLLECTIONS):
+                items = list(group.leader().host.store.find(key))
+                require(
+                    items[: len(BALLAST)] in (BALLAST, sorted(BALLAST)), "no item is lost", items
+                )
             moves = [move for move in group.state.history if move.source == group.number]
             self.counts.update(f"moves: {move.phase}" for move in moves)
             self.counts["attempts"] += group.state.attempts
@@ -312,6 +352,8 @@ def simulate(seed):
         for module, name, value in (
             (checks, "NOW", [OwnChecks()]), (lines, "ERRORS", ("",)), (links, "Line", pair),
             (machine, "Settings", make_settings), (chunks, "CHUNK_ITEMS", (3, 1000)[seed % 2]),
+            (chunks, "WHOLE_ITEMS_MAX", (4, 4, 1000)[seed % 3]), (chunks, "SMALL_BYTES", 32),
+            (edits, "PIECE_ITEMS", 5), (edits, "PIECE_BYTES", (1000, 32)[seed % 4 // 2]),
             (mover, "PAGE_KEYS", 4), (mover, "RETRY_SECONDS", 0.05),
             (agent, "IMPORT_SILENCE_SECONDS", 2.0), (programs, "HANDLERS", ({},)),
             (programs, "COMMON_HANDLERS", {}),

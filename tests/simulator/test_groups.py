@@ -2,13 +2,14 @@
 
 import asyncio
 from collections import Counter
+from typing import Any
 
 import pytest
 
 from pyraft_fast.serving.clients import transactions
-from pyraft_fast.sharding import chunks
+from pyraft_fast.sharding import chunks, edits, links
 from pyraft_fast.sharding.moves import Moves
-from pyraft_fast.sharding.router import Router
+from pyraft_fast.sharding.router import Router, Touched
 from tests.core.invariants import Broken
 from tests.samples import IS_LONG
 from tests.simulator.groups import Pair, simulate
@@ -22,7 +23,8 @@ def never_taken(self, token: str, number: int, message: str) -> bool:
 
 
 BUGS = {
-    "changes are not copied": (Router, "note_write", lambda *_: None),
+    "changes are not copied": (Touched, "touch", lambda *_: None),
+    "writes to collections are not repeated": (edits, "effects_of", lambda *_: []),
     "slots are checked only on arrival": (Router, "check", lambda *_: None),
     "EXEC is redirected command by command": (transactions, "REDIRECTIONS", ()),
     "sessions stay behind": (chunks, "_put_sessions", lambda *_: None),
@@ -101,6 +103,37 @@ def test_frozen_slots_answer_tryagain_until_the_target_is_back(monkeypatch):
             process.go_on()
         await pair.call(["get", "b"])
         assert pair.history[-1].result == "1"
+
+    play(monkeypatch, scene)
+
+
+def test_a_hung_leader_of_the_target_costs_one_election(monkeypatch):
+    async def scene(pair, first, second):
+        node = pair.groups[1].state.directory.groups[1].members[0].id
+        move = ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node]
+        await pair.send(first, ["set", "b", "1"], move)
+        while not getattr(first.service.shard.rows.router.touched, "holds_clients", False):
+            await asyncio.sleep(0.0001)
+        second.pause("both")
+        began = pair.world.now
+        while pair.groups[0].state.export and pair.groups[0].state.export.number == number:
+            await asyncio.sleep(0.01)
+        assert pair.world.now - began < 10
+
+    number = 2  # the first attempt has moved the group's share
+    monkeypatch.setattr(links.Links.call, "__kwdefaults__", {"kind": Any, "seconds": 30.0})
+    play(monkeypatch, scene)
+
+
+def test_every_node_names_the_new_owner_before_the_source_lets_go(monkeypatch):
+    async def scene(pair, first, second):
+        node = pair.groups[1].state.directory.groups[1].members[0].id
+        await asyncio.sleep(1)  # for the reports to show that all nodes are up
+        await pair.send(first, ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node])
+        while pair.groups[0].state.owned.flags[3300]:
+            await asyncio.sleep(0.0001)
+        routers = [one.service.shard.rows.router for one in pair.machines()]
+        assert [router.topology.owners[3300] for router in routers] == [1] * 6
 
     play(monkeypatch, scene)
 

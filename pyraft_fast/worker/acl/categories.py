@@ -92,7 +92,9 @@ _SUBCOMMANDS: Final = {
     },
     "cluster": {
         **each("countkeysinslot getkeysinslot help info keyslot links myid nodes shards slots", ""),
-        **each("cancelslotmigrations forget getslotmigrations migrateslots", _ADMIN),
+        **each(
+            "cancelslotmigrations forget getslotmigrations migrateslots replicas slaves", _ADMIN
+        ),
     },
     "command": each("count docs getkeys getkeysandflags help info list", "connection"),
     "config": {"help": "", **each("get resetstat rewrite set", _ADMIN)},

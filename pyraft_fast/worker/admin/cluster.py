@@ -19,7 +19,15 @@ from pyraft_fast.worker.acl.categories import ours
 from pyraft_fast.worker.acl.user import User
 from pyraft_fast.worker.admin.info import Facts, is_down, is_removed, split_addr
 from pyraft_fast.worker.records import Commands
-from pyraft_fast.worker.words import Words, arity_error, integer, option, raw, subcommand_error
+from pyraft_fast.worker.words import (
+    Words,
+    arity_error,
+    cited,
+    integer,
+    option,
+    raw,
+    subcommand_error,
+)
 
 COMMANDS: Final = Commands("cluster")
 
@@ -71,7 +79,7 @@ def _slots(node: Any, words: Words) -> list[Any]:
     nodes = []
     for member in (master, *(one for one in replicas if _health(facts, one) == "online")):
         host, port = split_addr(member["addr"])
-        nodes.append([host, port, node_id(member["nid"]), []])
+        nodes.append([host, port, node_id(member["nid"]), Map({})])
     return [[0, SLOTS - 1, *nodes]]
 
 
@@ -119,6 +127,20 @@ def _nodes(node: Any, words: Words) -> Verbatim:
     return Verbatim("\n".join(lines) + "\n")
 
 
+def replicas_in(nodes: str, master: Any) -> list[str]:
+    """CLUSTER REPLICAS, from the text of CLUSTER NODES."""
+    lines = {line.split()[0]: line for line in nodes.splitlines()}
+    if master not in lines:
+        raise CommandError(f"Unknown node {cited(master):.128}")
+    if "master" not in lines[master].split()[2]:
+        raise CommandError("The specified node is not a master")
+    return [line for line in lines.values() if line.split()[3] == master]
+
+
+def _replicas(node: Any, words: Words) -> list[str]:
+    return replicas_in(_nodes(node, words), str(words[2]))
+
+
 def _info(node: Any, words: Words) -> Verbatim:
     facts = node.info_facts()
     state = "ok" if facts.get("leader_nid") else "fail"
@@ -155,6 +177,8 @@ SUBCOMMANDS: Final[dict[str, tuple[Any, int]]] = {
     "SLOTS": (_slots, 2),
     "SHARDS": (_shards, 2),
     "NODES": (_nodes, 2),
+    "REPLICAS": (_replicas, 3),
+    "SLAVES": (_replicas, 3),
     "INFO": (_info, 2),
     "MYID": (_myid, 2),
     "KEYSLOT": (_keyslot, 3),

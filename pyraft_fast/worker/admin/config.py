@@ -103,6 +103,7 @@ def _set(node: Any, words: Words) -> Any:
 def show_settings(settings: Settings) -> dict[str, str]:
     """Every parameter that CONFIG knows, with its value as a string."""
     theirs = {name: parameter.value for name, parameter in PARAMETERS.items()} | settings.hints
+    theirs["cluster-enabled"] = "no" if settings.group_number is None else "yes"
     older = {older: theirs[name] for older, name in ALIASES.items()}
     return {**theirs, **older, **settings.shown(), log_level.NAME: log_level.show()}
 

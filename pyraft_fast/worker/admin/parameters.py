@@ -66,7 +66,7 @@ PARAMETERS: Final[dict[str, Parameter]] = {
     "appendonly": Parameter("yes", _yes_no, "every write is in the log before it is acknowledged"),
     "save": Parameter("", str, "snapshots follow the length of the log; see raft-log-max"),
     "replica-read-only": Parameter("no", _yes_no, _OURS),
-    "cluster-enabled": Parameter("no", _yes_no, "every node has all data"),
+    "cluster-enabled": Parameter("no", _yes_no, "see --groups"),
     "aclfile": Parameter("", str, "users are in the log; see ACL SETUSER"),
     "acl-pubsub-default": Parameter("resetchannels", _one_of("resetchannels"), "this is fixed"),
     "acllog-max-len": Parameter(str(DENIALS_MAX), _number(0), "this limit is fixed"),
