@@ -86,6 +86,8 @@ class ScriptRun(Journal):
         if self._user is not None:
             self._caller = ScriptCaller(may_write, users)
         self._is_heard: bool = self._store.changes.is_heard
+        router: Any = self._gate.router
+        self._is_moving: bool = router is not None and router.touched is not None
         self._scans: dict[int | str, ScriptScans] = {}  # by database
 
     def _admit(self, words: list[str]) -> Row:
@@ -144,6 +146,8 @@ class ScriptRun(Journal):
             function = self._scan
         if self._is_heard:
             function = self._store.changes.telling(row.name, function)
+        if self._is_moving and row.signature.write:
+            function = functools.partial(self._gate.router.run_write, row.name, function)
         if self._node is not self._own and self._may_write:
             return run_apart(self._node, function, words)
         return function(self._node, words)
