@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Final
 
 from pyraft_fast.address import parse_address
 from pyraft_fast.errors import NoAnswer, RaftException, StartError
-from pyraft_fast.link.native import check_host, start_apart
+from pyraft_fast.link.native import check_host, start_apart, start_thread
 from pyraft_fast.machines.commands import Machines
 from pyraft_fast.machines.feed import Feed
 from pyraft_fast.machines.purity.handlers import HandlerReview
 from pyraft_fast.relay.sharing import Sharing
 from pyraft_fast.serving.process import forks, startup
-from pyraft_fast.serving.process.ending import Ending
+from pyraft_fast.serving.process.ending import stop_with_program
 from pyraft_fast.serving.process.engine import Engine
 from pyraft_fast.serving.process.exits import Exit, is_heard, say
 from pyraft_fast.serving.process.signals import on_signals, wait_for_end
@@ -45,7 +45,7 @@ class _Run:
 
     sharing: Sharing | None = None
     has_started: threading.Event = dataclasses.field(default_factory=threading.Event)  # or failed
-    with_program: Ending | None = None  # stops the node when the program exits
+    with_program: threading.Thread | None = None  # stops the node when the program exits
     ending: threading.Thread | None = None
     is_for_all: bool = False  # the other processes of this server must not take the node over
 
@@ -140,7 +140,8 @@ class Life(DataView):
         check_host()
         for offset, worker in self.worker_map.items():
             self._review.watch(offset, worker)
-        run = self._this_run = _Run(Sharing(self, self._serve) if self.is_shared else None)
+        is_shared = self.is_shared and self.engine.uses_folder
+        run = self._this_run = _Run(Sharing(self, self._serve) if is_shared else None)
         self.shutdown_event.clear()
         self._stopped.clear()
         self._exit.begin()
@@ -155,8 +156,7 @@ class Life(DataView):
         finally:
             run.has_started.set()
         if not self.shutdown_flag:
-            run.with_program = Ending(self.nid, self._stopped, self.shutdown)
-            run.with_program.start()
+            run.with_program = stop_with_program(self.nid, self._stopped, self.shutdown)
 
     def _serve(self) -> None:
         """Run the node in this process."""
@@ -237,14 +237,13 @@ class Life(DataView):
             self.shutdown_event.set()
         # The serving thread gets here after a failure, or for the SHUTDOWN command.
         self._this_run.is_for_all = self.engine.in_loop()
-        ending = threading.Thread(target=self._shut_down, name=f"pyraft-shutdown-{self.nid}")
-        ending.start()
-        self._this_run.ending = ending
+        self._this_run.ending = start_thread(self._shut_down, f"pyraft-shutdown-{self.nid}", None)
 
     def _shut_down(self) -> None:
-        self.log_info("stopping")
         run = self._this_run
         sharing = run.sharing
+        log = self.log_debug if sharing is not None and sharing.is_guest else self.log_info
+        log("stopping")
         try:
             if sharing is not None:
                 if not run.has_started.is_set():
@@ -265,7 +264,7 @@ class Life(DataView):
             if sharing is not None:
                 sharing.close((self._exit.status, self._exit.reason) if run.is_for_all else None)
             self._feed.end()
-            self.log_info("stopped")
+            log("stopped")
             self._stopped.set()
             if run.with_program is not None:
                 run.with_program.join()

@@ -8,12 +8,14 @@ gevent's locks work between threads, but its way to fork works only in the main 
 from __future__ import annotations
 
 import asyncio
+import atexit
 import concurrent.futures
 import importlib.util
 import os
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable
 from functools import cache
 from typing import Any, Final, TypeVar
@@ -22,7 +24,9 @@ from pyraft_fast.errors import StartError
 
 T = TypeVar("T")
 HUB_SECONDS: Final = 0.05  # between two turns of a real thread's own greenlets
+EXIT_SECONDS_MAX: Final = 2.0
 
+_tasks: Final[set[str]] = set()  # our real threads in /proc, where they stay until they are gone
 _ours: Final[set[int]] = set()  # the ids of our real threads under gevent
 
 
@@ -49,12 +53,15 @@ def check_host() -> None:
         )
 
 
-def start_thread(function: Callable[[], object], name: str) -> None:
-    """Start a real daemon thread."""
+def start_thread(
+    function: Callable[[], object], name: str, daemon: bool | None = True
+) -> threading.Thread | None:
+    """Start a real thread. Under gevent it has no `Thread`, and any greenlet may start one."""
     monkey = _monkey()
     if monkey is None:
-        threading.Thread(target=function, name=name, daemon=True).start()
-        return
+        thread = threading.Thread(target=function, name=name, daemon=daemon)
+        thread.start()
+        return thread
     _bypass_gevent()
     start, get_ident = monkey.get_original("_thread", ["start_new_thread", "get_ident"])
     is_running = True
@@ -62,22 +69,33 @@ def start_thread(function: Callable[[], object], name: str) -> None:
     def run() -> None:
         nonlocal is_running
         _ours.add(get_ident())
-        _keep_hub(lambda: True)
+        _tasks.add(f"/proc/self/task/{threading.get_native_id()}")
+        timer = _keep_hub(lambda: True)
+        _never_free(timer.loop)
         try:
             function()
         finally:
-            sys.modules["gevent"].get_hub().destroy(destroy_loop=True)
+            timer.close()
             _ours.discard(get_ident())
             is_running = False
 
     _keep_hub(lambda: is_running)
     start(run, ())
+    return None
 
 
-def _keep_hub(is_needed: Callable[[], bool]) -> None:
+def _keep_hub(is_needed: Callable[[], bool]) -> Any:
     """Give this thread's hub a timer. Without any, it takes waiting for a thread for a deadlock."""
     timer = sys.modules["gevent"].get_hub().loop.timer(HUB_SECONDS, HUB_SECONDS)
     timer.start(lambda: is_needed() or timer.close())
+    return timer
+
+
+def _never_free(hub_loop: object) -> None:
+    """gevent 26.9 writes to a thread's loop after it has freed it, which corrupts the heap."""
+    import ctypes
+
+    ctypes.pythonapi.Py_IncRef(ctypes.py_object(hub_loop))
 
 
 def start_apart(start: Callable[[], T]) -> T:
@@ -130,6 +148,14 @@ def _bypass_gevent() -> None:
 
     bypass("fork")
     bypass("close")
+    atexit.register(_wait_for_threads)
+
+
+def _wait_for_threads() -> None:
+    """Let our real threads end before Python does, or greenlet's cleanup corrupts the heap."""
+    until = time.monotonic() + EXIT_SECONDS_MAX
+    while any(map(os.path.exists, [*_tasks])) and time.monotonic() < until:
+        time.sleep(0.01)
 
 
 def popen() -> type[subprocess.Popen[bytes]]:

@@ -78,6 +78,11 @@ class Sharing:
         self._link: OwnerLink | None = None
 
     @property
+    def is_guest(self) -> bool:
+        """Whether the node is not this process's to run."""
+        return self._lock_fd < 0
+
+    @property
     def _joining(self) -> threading.Lock:
         """Held during a takeover, or while a child joins.
 

@@ -7,29 +7,33 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
+from typing import Final
 
 from pyraft_fast.serving.process.signals import LOOK_SECONDS
 
+PREFIX: Final = "pyraft-ending-"
 
-class Ending(threading.Thread):
-    """Calls `stop` when the program's last non-daemon thread ends, then waits for `stopped`.
 
-    Python waits for this thread, too. `atexit` would be too late: since Python 3.12 it cannot start
-    threads or fork, and a stopping node does both.
+def stop_with_program(
+    nid: str, stopped: threading.Event, stop: Callable[[], None]
+) -> threading.Thread:
+    """Start a thread that calls `stop` when the program's last non-daemon thread ends.
+
+    Python waits for this thread, which waits for `stopped`. `atexit` would be too late: since
+    Python 3.12 it cannot start threads or fork, and a stopping node does both.
     """
 
-    def __init__(self, nid: str, stopped: threading.Event, stop: Callable[[], None]) -> None:
-        super().__init__(name=f"pyraft-ending-{nid}", daemon=False)
-        self._stopped = stopped
-        self._stop_node = stop
-
-    def run(self) -> None:
-        while not self._stopped.wait(LOOK_SECONDS):
+    def run() -> None:
+        while not stopped.wait(LOOK_SECONDS):
             if not any(map(_keeps_alive, threading.enumerate())):
-                self._stop_node()
-                self._stopped.wait()
+                stop()
+                stopped.wait()
+
+    thread = threading.Thread(target=run, name=f"{PREFIX}{nid}", daemon=False)
+    thread.start()
+    return thread
 
 
 def _keeps_alive(thread: threading.Thread) -> bool:
     """Whether this thread keeps the program running."""
-    return thread.is_alive() and not thread.daemon and not isinstance(thread, Ending)
+    return thread.is_alive() and not thread.daemon and not thread.name.startswith(PREFIX)

@@ -74,6 +74,8 @@ class Engine:
     Tests pass `spawn(settings, peer_listener, lock_fd)` to replace the consensus process.
     """
 
+    uses_folder = True  # a stand-in that does not must neither lock it nor join its owner
+
     def __init__(
         self,
         host: Host,
