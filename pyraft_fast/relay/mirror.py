@@ -39,7 +39,7 @@ class Mirror:
         for lineage in self._machines.versions.lineages.values():
             lineage.stop_views()
             lineage.work.end()  # we may have been forked in the middle of a command
-        store.agreed = None
+        store.agreed = store.chores.wake = None  # they belong to a node that has run here before
         store.clear()
         store.agree(read_agreement(agreement))
         store.version, store.now_ms, self._history = version, now_ms, []

@@ -75,6 +75,7 @@ class Proxy:
         self._host = host
         self._machines = machines
         self._loop = loop
+        self._ident = threading.get_ident()  # of the loop's thread
         self._link: Link | None = None  # to a node that has been ready
         self._news = asyncio.Event()  # there is a new link
         self._keeping: asyncio.Task[None] | None = None
@@ -132,7 +133,7 @@ class Proxy:
         if len(self._tasks) >= CALLS_MAX:
             answer.set(too_many_calls())
             return
-        self._tasks[answer] = None
+        self._tasks[answer], answer.giver = None, self._ident
         if self._is_closed or not soon(self._loop, self._launch, answer, work):
             self._tasks.pop(answer, None)
             answer.set(TryAgain(NOT_RUNNING))

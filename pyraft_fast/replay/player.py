@@ -84,6 +84,7 @@ class _Replay(Applier):
 class Player(Engine):
     """Replaces the engine of the program's node. `past` and `line` must be set first."""
 
+    uses_folder = False
     past: Past
     line: Connection
 

@@ -99,7 +99,7 @@ class TestGuest:
         for price in range(20):
             shop.put("cup", Item(-price))
             assert guest.until(Shop, lambda shop: [shop.items["cup"].price], 0).get() == [-price]
-        assert guest.until(Shop, lambda shop: shop.by_price.values(limit=1)).get() == [Item(-19)]
+        assert cheapest(guest) == [Item(-19)]
         shop.expire("cup", 1000)
         assert 900 < guest.until(Shop, lambda shop: shop.items.seconds_left("cup")).get() <= 1000
         is_gone = guest.until(Shop, lambda shop: "cup" not in shop.items, WAIT_SECONDS)
@@ -120,6 +120,10 @@ class TestGuest:
         assert paused.get(WAIT_SECONDS) == "job"
 
 
+def cheapest(node: Node) -> list[Item]:
+    return node.until(Shop, lambda shop: shop.by_price.values(limit=1), WAIT_SECONDS).get()
+
+
 def fill(node: Node) -> str:
     """Make some changes, and return a position among them."""
     node.wait_ready()
@@ -138,6 +142,9 @@ def test_a_guest_follows_changes_from_a_position_and_through_a_takeover(server: 
     changes = node.changes(Shop)
     state = next(changes).value
     assert state["items"] == {f"\N{EURO SIGN}{at}": Item(at) for at in range(2500)}
+    assert cheapest(node) == [Item(0)]
+    node.sync[Shop].sell("\N{EURO SIGN}0")
+    next(changes)
     for count, ending in enumerate([lambda: None, owner.kill, spare.kill], 1):
         ending()
         assert node.sync[Shop].up() == count
@@ -145,7 +152,30 @@ def test_a_guest_follows_changes_from_a_position_and_through_a_takeover(server: 
         while change.field is None and change.value["count"] < count:
             change = next(changes)
         assert (change.value if change.field else change.value["count"]) == count
+        node.sync[Shop].sell(f"\N{EURO SIGN}{count}")
+        assert cheapest(node) == [Item(count + 1)]
+        assert next(changes).is_gone
     assert owner_of(node) == os.getpid()
+
+
+def use_in_a_child(node: Node) -> int:
+    """Return the exit status of a forked child that uses the node."""
+    node.wait_ready()
+    node.sync[Shop].put("pen", Item(1))
+    if pid := os.fork():
+        return os.waitpid(pid, 0)[1]
+    try:
+        assert node.is_leader and node.sync[Shop].put("cup", Item(0))
+        assert cheapest(node) == [Item(0)]
+        assert len(next(node.changes(Shop)).value["items"]) == 2
+        os._exit(0)
+    finally:
+        os._exit(1)
+
+
+def test_the_children_of_owner_and_guest_work_through_the_node(server: Server) -> None:
+    owner, guest = server.worker(), server.worker()
+    assert [worker.run(use_in_a_child) for worker in (owner, guest, owner)] == [0, 0, 0]
 
 
 @pytest.mark.parametrize("end", [Worker.kill, Worker.end])
@@ -225,6 +255,22 @@ def test_an_unrelated_program_is_refused(server: Server) -> None:
     command = [sys.executable, "-c", UNRELATED, server.folder, str(server.port)]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=WAIT_SECONDS)
     assert f"is in use by node 1 in process {os.getpid()}" in done.stderr
+
+
+def test_replay_does_not_join_the_running_node(server: Server, tmp_path: Path) -> None:
+    node = server.node()
+    node.sync[Shop].up()
+    node.checkpoint()
+    program = tmp_path / "program.py"
+    program.write_text(
+        "from tests.process.sharing import shared_node\n"
+        f"shared_node({str(server.folder)!r}, {server.port}).start()\n"
+    )
+    done = subprocess.run(
+        [sys.executable, "-m", "pyraft_fast", "replay", server.folder, "--program", program],
+        env={**os.environ, "PYTHONPATH": str(ROOT)}, capture_output=True, text=True,
+    )  # fmt: skip
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def has_stopped(node: Node) -> bool:
