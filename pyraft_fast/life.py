@@ -9,7 +9,8 @@ import dataclasses
 import logging
 import threading
 import time
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from pyraft_fast.address import parse_address
 from pyraft_fast.errors import NoAnswer, RaftException, StartError
@@ -32,11 +33,23 @@ from pyraft_fast.worker.worker import Worker
 if TYPE_CHECKING:
     from pyraft_fast.web.server import Web
 
+T = TypeVar("T")
 JOIN_SECONDS: Final = 2.0  # how long to wait for a stopping worker's threads
 HTTP_BACKLOG: Final = 64
 READY_AGAIN_SECONDS: Final = 0.05  # interval between readiness checks
 # Delay before the first "not ready" warning, and later ones.
 READY_SAID_SECONDS: Final = (5.0, 30.0)
+
+
+class _OpenProperty(Generic[T]):
+    """A property that gives way to an attribute, for names that programs may already use."""
+
+    def __init__(self, get: Callable[[Any], T]) -> None:
+        self._get = get
+        self.__doc__ = get.__doc__
+
+    def __get__(self, node: object, kind: object = None) -> T:
+        return self if node is None else self._get(node)  # type: ignore[return-value]
 
 
 @dataclasses.dataclass(slots=True)
@@ -84,12 +97,12 @@ class Life(DataView):
         """`l` leader, `f` follower (or learner), `c` candidate (or not yet a member)."""
         return LETTERS.get(self.engine.role, "c")
 
-    @property
+    @_OpenProperty
     def is_leader(self) -> bool:
         """Whether this node leads, as far as it knows. For work, use a leader task instead."""
         return self.state == "l"
 
-    @property
+    @_OpenProperty
     def leader(self) -> str | None:
         """The id of the leader, or None if this node knows of none."""
         return self.engine.leader or None

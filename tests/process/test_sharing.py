@@ -307,3 +307,9 @@ def test_port_0_gives_each_node_two_free_ports(tmp_path: Path) -> None:
         assert abs(one.port - two.port) > 1
         assert client.info("raft")["raft_leader_addr"] == one.addr == f"127.0.0.1:{one.port}"
         assert (one.is_leader, one.leader) == (True, "1")
+
+
+def test_a_program_keeps_its_own_attributes_about_the_leader() -> None:
+    node = Node("1", "127.0.0.1:5010")
+    node.is_leader, node.leader = True, "mine"
+    assert (node.is_leader, node.leader) == (True, "mine")
