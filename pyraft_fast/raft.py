@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import copy
 import logging
 import logging.handlers
 import os
@@ -40,6 +41,7 @@ from pyraft_fast.common import (
     bytes_to_str,
     intcast,
 )
+from pyraft_fast.deferred import DeferredNode
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.flags import REDIS_FLAGS, Parser
 from pyraft_fast.limits import MIB
@@ -253,15 +255,32 @@ class LineFormatter(logging.Formatter):
         return f"[{record.levelname}][{node}:{stamp}] {text[len(node) + 3 :]}"
 
 
+def _is_ours(handler: logging.Handler) -> bool:
+    return isinstance(handler.formatter, LineFormatter)
+
+
+def _has_no_taker(record: logging.LogRecord) -> bool:
+    """Whether the program has no handler for our lines. It may set one up at any time."""
+    logger: logging.Logger | None = logging.getLogger(record.name)
+    while logger is not None:
+        if not all(_is_ours(one) or type(one) is logging.NullHandler for one in logger.handlers):
+            return False
+        logger = logger.parent if logger.propagate else None
+    return True
+
+
 def configure_logging(level: str, file_name: str | None) -> None:
-    """Send the package's log lines to standard error and, when named, to a rotating file."""
+    """Log to standard error unless the program has handlers, and to a rotating file if named."""
     logger = logging.getLogger("pyraft_fast")
-    logger.setLevel(LOG_LEVELS[level])
+    ours = [*filter(_is_ours, logger.handlers)]
+    if level != "info" or ours or not logger.level:  # the default gives way to the program's level
+        logger.setLevel(LOG_LEVELS[level])
     form = LineFormatter()
-    for old in list(logger.handlers):
+    for old in ours:
         logger.removeHandler(old)
         old.close()
     handlers: list[logging.Handler] = [logging.StreamHandler(sys.stderr)]
+    handlers[0].addFilter(_has_no_taker)
     if file_name:
         try:
             handlers.append(
@@ -320,7 +339,8 @@ def make_default_node(
     `parser` may hold flags of your own; the parsed arguments are kept as `node.args`. `machines`
     are replicated alongside the Redis data, and `leader_tasks` run while the node leads. If the
     command line belongs to something else, such as a web server, `variable` names an environment
-    variable with the flags: NODE="-i 1 -a 127.0.0.1:5010".
+    variable with the flags: NODE="-i 1 -a 127.0.0.1:5010". The server's workers then share the
+    node, and a missing variable is an error only when the node starts.
     """
     if parser is None:
         parser = Parser(
@@ -329,9 +349,20 @@ def make_default_node(
             description="A node of a replicated Redis-like store.",
             advice=REDIS_FLAGS,
         )
-    if variable is not None:
-        argv = _flags_in(variable)
-    return node_of(parse_default_args(parser, argv), machines, leader_tasks)
+    if variable is None:
+        return node_of(parse_default_args(parser, argv), machines, leader_tasks)
+
+    def build() -> RaftNode:
+        flags = _flags_in(variable)
+        args = parse_default_args(copy.deepcopy(parser), flags)  # it adds our flags to the parser
+        return node_of(args, machines, leader_tasks)
+
+    if os.environ.get(variable, "").strip():
+        node = build()
+    else:
+        node = DeferredNode(build, machines=machines, leader_tasks=leader_tasks)
+    node.is_shared = True
+    return node
 
 
 def node_of(

@@ -61,7 +61,8 @@ LAW: dict[str, set[str]] = {
     "embedding": {"future", "life", "serving"},
     "node": GROUND
     | {"client", "future", "embedding", "log", "machines", "peer", "serving", "tasks", "worker"},
-    "raft": GROUND | {"common", "flags", "machines", "node", "storage", "worker"},
+    "deferred": {"node"},
+    "raft": GROUND | {"common", "deferred", "flags", "machines", "node", "storage", "worker"},
     "log": GROUND | {"future", "storage", "_entry"},
     "resp": {"protocol"},
     "recover": GROUND | {"consensus", "flags", "storage"},

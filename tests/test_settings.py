@@ -214,7 +214,18 @@ def test_a_variable_without_flags_is_named(
 ) -> None:
     monkeypatch.setenv("NODE", flags)
     with pytest.raises(ConfigError, match=said):
-        raft.make_default_node(variable="NODE")
+        raft.make_default_node(variable="NODE").start()
+
+
+def test_a_variable_may_be_set_after_the_import(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.delenv("NODE", raising=False)
+    node = raft.make_default_node(variable="NODE")
+    for nid in "ab":
+        monkeypatch.setenv("NODE", f"-i {nid} -a 127.0.0.1:0 --dir {tmp_path / nid}")
+        with node:
+            assert (node.leader, node.request("incr", "n")) == (nid, 1)
 
 
 def test_config_set_changes_what_is_logged(caplog: pytest.LogCaptureFixture) -> None:
