@@ -1,0 +1,55 @@
+"""A wallet over HTTP. README.md says how to run it."""
+
+import os
+
+from fastapi import FastAPI, Request, Response
+from fastapi.responses import JSONResponse
+from ledger import Account, Ledger, NotFound, Refused, Transfer
+
+from pyraft_fast import raft
+from pyraft_fast.errors import Unavailable
+
+node = raft.make_default_node(variable="NODE", machines=[Ledger])
+ledger = node.retrying(10)[Ledger]  # its calls outlast a failover, and take effect once
+app = FastAPI(lifespan=node.lifespan)
+
+app.get("/accounts/{name}")(ledger.account)
+app.post("/accounts/{name}/deposits")(ledger.deposit)
+
+
+@app.put("/transfers/{id}", status_code=201)
+async def transfer(id: str, transfer: Transfer, response: Response) -> Transfer:
+    """The caller chooses the id, so it can repeat a request that got no answer."""
+    if not await ledger.transfer(id, transfer):
+        response.status_code = 200
+    return transfer
+
+
+@app.get("/accounts/{name}/reaches/{cents}")
+async def reaches(name: str, cents: int) -> Account | None:
+    """Wait up to 30 seconds for a balance, and return null if it does not come."""
+
+    def has_reached(state: Ledger) -> Account | None:
+        account = state.accounts.get(name)
+        return account if account and account.cents >= cents else None
+
+    try:
+        return await node.until(Ledger, has_reached, 30)
+    except TimeoutError:
+        return None
+
+
+@app.get("/status")
+async def status() -> dict[str, str | int | None]:
+    return {"node": node.nid, "leader": node.leader, "worker": os.getpid()}
+
+
+@app.exception_handler(NotFound)
+@app.exception_handler(Refused)
+async def refused(request: Request, error: Exception) -> JSONResponse:
+    return JSONResponse({"detail": error.args[0]}, 404 if isinstance(error, NotFound) else 409)
+
+
+@app.exception_handler(Unavailable)
+async def unavailable(request: Request, error: Unavailable) -> JSONResponse:
+    return JSONResponse({"error": error.code, "detail": str(error)}, 503)
