@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from itertools import chain
-from typing import Any, Final
+from typing import Annotated, Any, Final, get_origin
 
 from hypothesis import HealthCheck, Phase, Verbosity, given, seed, settings
 from hypothesis import strategies as st
@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from pyraft_fast.errors import CommandError, HandlerError, RaftException
 from pyraft_fast.machines.answer import Answer
 from pyraft_fast.machines.machine import Machine
-from pyraft_fast.machines.shape import Method, shape_of
+from pyraft_fast.machines.shape import Method, Parameter, shape_of
 from pyraft_fast.testing.cluster import Cluster
 from pyraft_fast.testing.steps import Command, Event, Step, test_of
 from pyraft_fast.testing.values import Own, Strategy, values_of
@@ -53,15 +53,34 @@ def commands(
 
 def _calls(kind: type[Machine], name: str, method: Method, own: Own) -> Strategy:
     """Calls of one command, with any number of its optional arguments."""
-    known = [own.get(one.name, values_of(one.form.kind, own)) for one in method.parameters]
+    known = [_arguments(method, one, own) for one in method.parameters]
     args: Strategy = st.one_of(
         *(st.tuples(*known[:count]) for count in range(method.least, len(known) + 1))
     )
     if method.more is not None:
-        one = own.get(method.more.name, values_of(method.more.form.kind, own))
-        more = st.lists(one, max_size=MORE_MAX).map(tuple)
+        more = st.lists(_arguments(method, method.more, own), max_size=MORE_MAX).map(tuple)
         args = st.one_of(args, st.tuples(st.tuples(*known), more).map(lambda both: sum(both, ())))
     return args.map(lambda args: Command(kind, name, args))
+
+
+def _arguments(method: Method, parameter: Parameter, own: Own) -> Strategy:
+    """Values for one parameter that its constraints allow."""
+    form, intake = parameter.form, parameter.intake
+    if parameter.name in own:
+        return own[parameter.name]
+    if intake is None or not intake.has_checks:
+        return values_of(form.kind, own)
+
+    def is_accepted(value: Any) -> bool:
+        try:
+            intake.accept(form.plain(value), is_exact=True, is_typed=True)
+        except CommandError:
+            return False
+        return True
+
+    annotation = method.signature.parameters[parameter.name].annotation
+    is_annotated = get_origin(annotation) is Annotated
+    return values_of(annotation if is_annotated else form.kind, own).filter(is_accepted)
 
 
 def fuzz(

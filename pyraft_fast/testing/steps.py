@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from pyraft_fast.machines.machine import Machine
+from pyraft_fast.machines.shape import shape_of
 from pyraft_fast.testing.cluster import Cluster
 
 
@@ -23,13 +24,21 @@ class Command(NamedTuple):
 
     def run(self, cluster: Cluster) -> Any:
         """Make the call. Returns its result, or an `Answer` if it is still blocked."""
-        answer = getattr(cluster.later[self.machine], self.name)(*self.args)
+        args, named = self._arguments()
+        answer = getattr(cluster.later[self.machine], self.name)(*args, **named)
         return answer.get() if answer.done() else answer
 
     def __repr__(self) -> str:
         calls = "cluster.later" if self.is_waiting else "cluster"
-        args = ", ".join(map(code_of, self.args))
-        return f"{calls}[{self.machine.__name__}].{self.name}({args})"
+        args, named = self._arguments()
+        texts = [*map(code_of, args), *(f"{name}={code_of(one)}" for name, one in named.items())]
+        return f"{calls}[{self.machine.__name__}].{self.name}({', '.join(texts)})"
+
+    def _arguments(self) -> tuple[tuple[Any, ...], dict[str, Any]]:
+        """`args`, split into the positional and the keyword-only ones."""
+        method = shape_of(self.machine).methods[self.name]
+        count = len(method.parameters) - len(method.keywords) if method.keywords else len(self.args)
+        return self.args[:count], dict(zip(method.keywords, self.args[count:], strict=False))
 
 
 class Event(NamedTuple):

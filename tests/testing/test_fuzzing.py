@@ -18,6 +18,7 @@ from pyraft_fast.errors import ConfigError
 from pyraft_fast.testing import Cluster, Fails, commands, fuzz
 from pyraft_fast.testing.steps import Step, code_of
 from pyraft_fast.testing.values import values_of
+from tests.machines.test_attributes import Library
 from tests.testing.impure import Open
 from tests.testing.mistakes import Mistakes
 from tests.testing.shop import Broken, Kind, Leaking, Line, Queue, Shop
@@ -135,3 +136,8 @@ def test_who_has_no_hypothesis_is_told_what_to_install() -> None:
     assert done.returncode == 1
     assert "ImportError: fuzz generates commands with hypothesis" in done.stderr
     assert "pip install hypothesis" in done.stderr
+
+
+def test_keyword_only_parameters_are_passed_by_name() -> None:
+    with pytest.raises(Fails, match=r"cluster\[Library\].add\('a', 'a', line=0\)"):
+        fuzz(Library, invariant=lambda cluster: not cluster[Library].summary()[0])
