@@ -23,6 +23,7 @@ from pyraft_fast.worker.commands.once import ANSWERS, SESSIONS
 from pyraft_fast.worker.data.codes import STREAM, freeze
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.data.stream_codes import shift_times
+from pyraft_fast.worker.types import SortedSet, Stream
 
 CHUNK_ITEMS = 1000  # which take a few milliseconds to pack or to apply
 CHUNK_BYTES: Final = 256 * KIB
@@ -80,7 +81,17 @@ def _take_key(stores: list[Store], touched: Touched, key: Any) -> bytes:
 
 
 def _is_long(value: Any) -> bool:
-    return type(value) in COLLECTIONS and len(value) > WHOLE_ITEMS_MAX
+    """Whether a collection is too large to pack at once, judged by its first item."""
+    if type(value) not in COLLECTIONS or not len(value):
+        return False
+    if type(value) is Stream:
+        first = value.entries.blocks[0][0][1:]
+    elif type(value) is dict:
+        first = next(iter(value.items()))
+    else:
+        first = [next(iter(value.scores if type(value) is SortedSet else value))]
+    item_bytes = sum(len(part) for part in first if isinstance(part, (str, bytes)))
+    return len(value) > WHOLE_ITEMS_MAX or len(value) * item_bytes > CHUNK_BYTES
 
 
 def _checked(key: Any, packed: bytes) -> bytes:

@@ -199,7 +199,7 @@ def _packed(
 ) -> Iterator[bytes]:
     """The sizes of the items are not known, so each piece is sized after the one before."""
     yield first or packb([*head, *freeze(make([]))])
-    count = min(8, PIECE_ITEMS)
+    count = 1
     while some := list(islice(items, count)):
         edit = packb([*head, *freeze(make(some))])
         count = max(1, min(8 * count, PIECE_ITEMS, count * PIECE_BYTES // len(edit)))
