@@ -12,7 +12,7 @@ import os
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Final, TextIO
 
@@ -27,8 +27,9 @@ from pyraft_fast.moving.connecting import (
     explained,
 )
 from pyraft_fast.moving.inputs import unpacked
+from pyraft_fast.moving.outages import Outages
 from pyraft_fast.moving.progress import Progress, size_of
-from pyraft_fast.sharding.backups import merge
+from pyraft_fast.sharding.backups import Parts
 from pyraft_fast.storage.disk import OS_DISK, failed
 from pyraft_fast.storage.names import TEMPORARY
 from pyraft_fast.storage.snapshot import Meta, verify_snapshot
@@ -36,6 +37,7 @@ from pyraft_fast.worker.data.agreement import read_agreement
 from pyraft_fast.worker.words import raw
 
 POLL_SECONDS: Final = 0.05  # while the node writes its snapshot
+ROUNDS_MAX: Final = 10  # of fetching snapshots, while slots move
 PIPE: Final = "-"
 DESCRIPTION: Final = """\
 Write a point-in-time backup of a running cluster: all databases with their deadlines, scripts,
@@ -66,12 +68,18 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
         raise ConfigError("name the cluster, then the file: pyraft-fast backup ADDRESS FILE")
     if args.file == PIPE and sys.stdout.isatty():
         raise ConfigError("standard output is a terminal; name a file, or use a pipe")
-    connect = partial(Client, args.address, **client_options(args))
+    options, progress = client_options(args), Progress(err)
+    connect = partial(Client, args.address, **options)
     client = connect()
-    with explained(), Progress(err) as progress, client:
+
+    def warn(text: str) -> None:
+        progress.clear()
+        (err or sys.stderr).write(f"warning: {text}\n")
+
+    with explained(), progress, Outages(args.address, options, warn), client:
         if groups := client.groups():
             beside = None if args.file == PIPE else os.path.dirname(args.file) or "."
-            pieces = fetch_groups([connect(group=group) for group in groups], progress, beside)
+            pieces = fetch_groups(connect, groups, progress, beside)
         else:
             pieces = fetch(client, progress)
         if args.file == PIPE:
@@ -101,7 +109,7 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def fetch(client: Client, progress: Progress) -> Iterator[bytes]:
+def fetch(client: Client, progress: Progress, title: str = "") -> Iterator[bytes]:
     """Start a backup and yield its bytes in pieces. Raises RaftException.
 
     It includes every write acknowledged so far, because a client starts each connection with a
@@ -113,7 +121,7 @@ def fetch(client: Client, progress: Progress) -> Iterator[bytes]:
     while offset != total:
         total, piece = client.command("RAFT.BACKUP", name, offset)
         if total < 0:
-            progress.show("the node is writing a snapshot")
+            progress.show(f"{title}the node is writing a snapshot")
             time.sleep(POLL_SECONDS)
             continue
         if not piece:
@@ -121,23 +129,30 @@ def fetch(client: Client, progress: Progress) -> Iterator[bytes]:
         data = raw(piece)
         offset += len(data)
         yield data
-        progress.show(f"{size_of(offset)} of {size_of(total)}", offset, total)
+        progress.show(f"{title}{size_of(offset)} of {size_of(total)}", offset, total)
     # Reading at the end closes the file on the node, so a retry of this request finds no backup.
     with contextlib.suppress(RaftException):
         client.command("RAFT.BACKUP", name, offset)
 
 
-def fetch_groups(clients: list[Client], progress: Progress, beside: str | None) -> Iterator[bytes]:
-    """Like `fetch`, with a client for each group. Temporary files go into the folder `beside`."""
+def fetch_groups(
+    connect: Callable[..., Client], groups: list[int], progress: Progress, beside: str | None
+) -> Iterator[bytes]:
+    """Like `fetch`, for several groups. Temporary files go into the folder `beside`."""
     with tempfile.TemporaryDirectory(prefix="pyraft-fast-", dir=beside) as folder:
-        *parts, whole = (os.path.join(folder, str(at)) for at in range(len(clients) + 1))
-        for client, part in zip(clients, parts, strict=True):
-            with client:
-                write_file(part, fetch(client, progress))
+        parts, paths, whole = Parts(), [], os.path.join(folder, "whole")
+        for turn in range(ROUNDS_MAX):
+            for group in groups:
+                paths.append(os.path.join(folder, f"{turn}.{group}"))
+                with connect(group=group) as client:
+                    write_file(paths[-1], fetch(client, progress, f"group {group}: "))
+                parts.add(paths[-1])
+            groups = parts.wanted()
+        progress.clear()
         progress.show("merging the groups")
-        merge(parts, whole)
-        for part in parts:
-            os.unlink(part)
+        parts.merge(whole)
+        for path in paths:
+            os.unlink(path)
         with open(whole, "rb") as file:
             yield from iter(partial(file.read, MIB), b"")
 

@@ -21,6 +21,7 @@ from pyraft_fast.moving.connecting import (
 )
 from pyraft_fast.moving.deadlines import clock_warning
 from pyraft_fast.moving.files import copy_file
+from pyraft_fast.moving.outages import Outages
 from pyraft_fast.moving.progress import Progress
 from pyraft_fast.moving.rounds import Copier, Count, Others
 from pyraft_fast.moving.source import PASSWORD_VARIABLE, Source, is_url, read_url
@@ -56,14 +57,15 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
     args = _parser().parse_args(argv)
     if not is_url(args.source) and (args.follow or args.delete):
         raise ConfigError("--follow and --delete need a running server as the source, not a file")
-    target = Target(read_cluster(args.to), client_options(args))
+    options = client_options(args)
+    target = Target(read_cluster(args.to), options)
     progress = Progress(err)
 
     def warn(text: str) -> None:
         progress.clear()
         (err or out).write(f"warning: {text}\n")
 
-    with explained(), progress, target:
+    with explained(), progress, Outages(args.to, options, warn), target:
         if is_url(args.source):
             named = read_url(args.source)
             password = named.password or read_password(args.source_password_file, PASSWORD_VARIABLE)

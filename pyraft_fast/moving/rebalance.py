@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import sys
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple, TextIO
 
 from pyraft_fast.client.threads import Client
@@ -18,6 +20,8 @@ from pyraft_fast.moving.connecting import (
     client_options,
     explained,
 )
+from pyraft_fast.moving.outages import Outages
+from pyraft_fast.moving.progress import Progress
 from pyraft_fast.sharding.slots import Slots
 from pyraft_fast.sharding.state import COPYING, FIRST, FROZEN, QUEUED, SUCCESS
 
@@ -56,8 +60,14 @@ def plan(owned: Mapping[int, Slots], leaving: Collection[int]) -> list[Step]:
 def run(argv: Sequence[str], out: TextIO) -> int:
     """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
-    options = client_options(args)
-    with explained(), contextlib.ExitStack() as stack:
+    options, progress = client_options(args), Progress(sys.stderr)
+
+    def warn(text: str) -> None:
+        progress.clear()
+        sys.stderr.write(f"warning: {text}\n")
+
+    outages = Outages(args.address, options, warn)
+    with explained(), progress, outages, contextlib.ExitStack() as stack:
         groups = stack.enter_context(Client(args.address, **options)).groups()
         if not groups:
             raise ConfigError("this cluster has no groups; its nodes need --groups or --group")
@@ -67,14 +77,22 @@ def run(argv: Sequence[str], out: TextIO) -> int:
             group: stack.enter_context(Client(args.address, group=group, **options))
             for group in groups
         }
-        for client in clients.values():
-            _finished_moves(client)
+        for group, client in clients.items():
+            _finished_moves(client, partial(_show, progress, f"group {group} is busy", 0, 0))
         owned = {group: Slots.of(_describe(clients[group])["slots"]) for group in groups}
-        for step in plan(owned, args.remove):
+        steps, done = plan(owned, args.remove), 0
+        total = sum(len(step.slots) for step in steps)
+        for at, step in enumerate(steps, 1):
+            progress.clear()
             out.write(f"group {step.source} -> group {step.target}: slots {step.slots}\n")
             out.flush()
             if not args.dry_run:
-                _move(clients[step.source], _describe(clients[step.target])["leader_id"], step)
+                show = partial(_show, progress, f"move {at} of {len(steps)}", done, total)
+                _move(
+                    clients[step.source], _describe(clients[step.target])["leader_id"], step, show
+                )
+            done += len(step.slots)
+        progress.clear()
         for group in () if args.dry_run else sorted(set(args.remove)):
             clients[FIRST].command("CLUSTER", "FORGET", _describe(clients[group])["leader_id"])
             out.write(f"group {group} has left the cluster; stop its nodes\n")
@@ -98,24 +116,32 @@ def _describe(client: Client) -> Any:
     return next(group for group in client.command("RAFT.GROUPS") if group["is_mine"])
 
 
-def _finished_moves(client: Client) -> list[Any]:
+def _show(progress: Progress, title: str, done: int, total: int, move: dict[str, Any]) -> None:
+    seconds = max(0, int(time.time()) - move["create_time"])
+    trouble = f" (before: {move['message']:.60})" if move["message"] else ""
+    progress.show(f"{title}: {move['state']}, {seconds} s{trouble}", done, total)
+
+
+def _finished_moves(client: Client, show: Callable[[Any], None]) -> list[Any]:
     """Wait for a group's moves to end, and return them, newest first."""
     while True:
         moves: list[Any] = client.command("CLUSTER", "GETSLOTMIGRATIONS")
-        if not any(move["state"] in (QUEUED, COPYING, FROZEN) for move in moves):
+        unfinished = [move for move in moves if move["state"] in (QUEUED, COPYING, FROZEN)]
+        if not unfinished:
             return moves
+        show(unfinished[0])
         time.sleep(POLL_SECONDS)
 
 
-def _move(source: Client, node_id: str, step: Step) -> None:
-    earlier = {move["name"] for move in _finished_moves(source)}
+def _move(source: Client, node_id: str, step: Step, show: Callable[[Any], None]) -> None:
+    earlier = {move["name"] for move in _finished_moves(source, show)}
     ends = [end for pair in step.slots.ranges for end in pair]
     reason = ""
     try:
         source.command("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", *ends, "NODE", node_id)
     except CommandError as error:  # also if the client had to repeat it, so the history decides
         reason = str(error)
-    for move in _finished_moves(source):
+    for move in _finished_moves(source, show):
         if move["name"] not in earlier and move["slot_ranges"] == str(step.slots):
             if move["state"] == SUCCESS:
                 return

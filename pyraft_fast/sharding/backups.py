@@ -6,7 +6,8 @@ cluster never contacts the one that it came from. Group 0 supplies everything th
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -15,8 +16,8 @@ from pyraft_fast.errors import StorageError, TryAgain
 from pyraft_fast.limits import SLOTS
 from pyraft_fast.sharding.codec import decode
 from pyraft_fast.sharding.edits import shifted
-from pyraft_fast.sharding.slots import ALL, Slots
-from pyraft_fast.sharding.state import KEY, STORE, State
+from pyraft_fast.sharding.slots import ALL, NONE, Slots
+from pyraft_fast.sharding.state import KEY, STORE, Claim, State, merged
 from pyraft_fast.storage.snapshot import Item, Meta, read_items, read_meta, write_snapshot
 from pyraft_fast.worker.data.agreement import read_agreement
 from pyraft_fast.worker.data.codes import DATABASE, KEYLESS, SCRIPT, STREAM, WATCH
@@ -33,32 +34,65 @@ def refuse_part(path: str, items: Iterable[Item]) -> Iterator[Item]:
         yield item
 
 
+def group_logs(folder: str) -> Iterator[Path]:
+    """The log files that `--groups` has written for groups other than 0."""
+    return Path(folder).glob("group-*/raft_*.log")
+
+
 def refuse_old_groups(folder: str) -> None:
     """Raise StorageError if a folder holds groups that would serve a restored cluster's slots."""
-    for log in Path(folder).glob("group-*/raft_*.log"):
+    for log in group_logs(folder):
         raise StorageError(f"{log.parent} holds a group of the old cluster; move it away first")
 
 
-def merge(parts: Sequence[str], path: str) -> None:
-    """Write the backup. The first part is that of group 0.
+class Parts:
+    """Snapshots that were all taken after the backup began. The first is that of group 0."""
 
-    Raises TryAgain if a move ended between two snapshots, so that they have a slot twice or never.
-    """
-    surveys = [_survey(part) for part in parts]
-    missing = ALL
-    for owned, _ in surveys:
-        missing -= owned
-    if missing or sum(len(owned) for owned, _ in surveys) != SLOTS:
-        raise TryAgain("slots moved during the backup; try again when they have arrived")
-    meta = read_meta(parts[0])
+    def __init__(self) -> None:
+        self._parts: list[tuple[str, State, list[int]]] = []
 
-    def items() -> Iterator[Item]:
-        for part, (owned, _) in zip(parts, surveys, strict=True):
-            ahead_ms = _shift_ms(read_meta(part)) - _shift_ms(meta)
-            yield Item(0, DATABASE, None, None)
-            yield from _kept(part, owned, ahead_ms, is_first=part == parts[0])
+    def add(self, path: str) -> None:
+        """Take in a snapshot. Raises StorageError."""
+        self._parts.append((path, *_survey(path)))
 
-    write_snapshot(path, meta._replace(keys=sum(count for _, count in surveys)), items())
+    def _shares(self) -> tuple[list[Slots], list[Claim]]:
+        """The slots to take from each snapshot, and the claims on those that none can supply.
+
+        A slot comes from its latest known owner. An earlier one may still show it, frozen, while
+        its successor has acknowledged writes.
+        """
+        newest = merged(claim for _, state, _ in self._parts for claim in state.claims)
+        shares, left = [], ALL
+        for _, state, _ in self._parts:
+            share = NONE
+            for own, latest in product(state.claims, newest):
+                if (own.epoch, own.owner) == (latest.epoch, latest.owner):
+                    share |= own.slots & latest.slots & state.owned & left
+            shares.append(share)
+            left -= share
+        return shares, [claim for claim in newest if claim.slots & left]
+
+    def wanted(self) -> list[int]:
+        """The groups that have received slots since their snapshots, and must give another."""
+        return sorted({claim.owner for claim in self._shares()[1]})
+
+    def merge(self, path: str) -> None:
+        """Write the backup. Raises TryAgain if snapshots are still wanted."""
+        shares, missing = self._shares()
+        if missing:
+            raise TryAgain("slots kept moving during the backup; try again when they have arrived")
+        first, count = self._parts[0][0], 0
+        meta = read_meta(first)
+        for (_, _, counts), share in zip(self._parts, shares, strict=True):
+            count += sum(sum(counts[low : high + 1]) for low, high in share.ranges)
+
+        def items() -> Iterator[Item]:
+            for (part, _, _), share in zip(self._parts, shares, strict=True):
+                ahead_ms = _shift_ms(read_meta(part)) - _shift_ms(meta)
+                yield Item(0, DATABASE, None, None)
+                yield from _kept(part, share, ahead_ms, is_first=part == first)
+
+        write_snapshot(path, meta._replace(keys=count), items())
 
 
 def _shift_ms(meta: Meta) -> int:
@@ -73,8 +107,8 @@ def _by_store(path: str) -> Iterator[tuple[Any, Item]]:
         yield store, item
 
 
-def _survey(path: str) -> tuple[Slots, int]:
-    """Return the slots that a snapshot owns, and how many keys it has in them."""
+def _survey(path: str) -> tuple[State, list[int]]:
+    """Return the state of a snapshot's group, and how many keys it has in each slot."""
     counts = [0] * SLOTS
     for store, item in _by_store(path):
         if item.code == DATABASE or item.code in KEYLESS:
@@ -82,8 +116,7 @@ def _survey(path: str) -> tuple[Slots, int]:
         if isinstance(store, int):
             counts[slot_of(item.key)] += 1
         elif (store, item.key) == (STORE, KEY):  # named stores follow the databases
-            owned = decode(item.value, State).owned
-            return owned, sum(sum(counts[first : last + 1]) for first, last in owned.ranges)
+            return decode(item.value, State), counts
     raise StorageError("a node sent a snapshot that does not belong to a group")
 
 

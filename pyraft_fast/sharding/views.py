@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from pyraft_fast.limits import SLOTS
 from pyraft_fast.protocol.replies import Map, Verbatim
@@ -12,6 +12,8 @@ from pyraft_fast.sharding.slots import Slots
 from pyraft_fast.sharding.state import Member, Move
 from pyraft_fast.sharding.topology import Report
 from pyraft_fast.worker.admin.info import split_addr
+
+SHOWN_MOVES: Final = 5  # finished ones on the status page
 
 
 def _is_up(report: Report, member: Member) -> bool:
@@ -143,5 +145,15 @@ class View:
             | {"leader": report.members[0].address, "here": number == self._state.number}
             for number, report, slots in self._groups
         ]
-        moves, dropped = len(self._state.unfinished), self._agent.relay.dropped
-        return {"groups": groups, "slot_moves": moves, "relay_dropped": dropped}
+        unfinished, dropped = self._state.unfinished, self._agent.relay.dropped
+        moves = [
+            {"source": move.source, "target": move.target, "slots": len(move.slots)}
+            | {"state": move.phase, "message": move.message}
+            for move in unfinished + self._state.history[:SHOWN_MOVES]
+        ]
+        return {
+            "groups": groups,
+            "moves": moves,
+            "slot_moves": len(unfinished),
+            "relay_dropped": dropped,
+        }

@@ -31,6 +31,7 @@ def status_of(facts: Mapping[str, Any], history: History) -> dict[str, Any]:
         },
         "members": [_member(one, facts) for one in facts["members"]],
         "groups": facts.get("groups", []),
+        "moves": facts.get("moves", []),
         "machines": facts.get("machines", []),
         "voters": len(facts["voters"]),
         "log": {

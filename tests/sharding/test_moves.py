@@ -12,7 +12,7 @@ from pyraft_fast._routing import CROSS_SLOT, NO_SLOT, slot_of
 from pyraft_fast.errors import ClusterDown, CommandError, ConfigError, Moved, ReplyError, TryAgain
 from pyraft_fast.moving.rebalance import plan
 from pyraft_fast.sharding import chunks, keys
-from pyraft_fast.sharding.backups import merge
+from pyraft_fast.sharding.backups import Parts
 from pyraft_fast.sharding.codec import encode
 from pyraft_fast.sharding.entries import apply_entry
 from pyraft_fast.sharding.guards import guarded
@@ -179,20 +179,29 @@ def test_a_key_that_is_too_large_is_named(moving, monkeypatch):
         moving[0].changes()
 
 
-def test_a_backup_has_each_key_once(moving, tmp_path):
+def test_a_backup_has_each_key_once_whenever_a_move_ends(moving, tmp_path):
     source, target = moving
     source.run("incr a")
     before, whole = [source.save(tmp_path / "0"), target.save(tmp_path / "1")], str(tmp_path / "w")
-    merge(before, whole)
-    assert [item.value for item in read_items(whole) if item.key == "a"] == ["2"]
+
+    def backed_up(*paths):
+        parts = Parts()
+        for path in paths:
+            parts.add(path)
+        if parts.wanted():
+            return parts.wanted()
+        parts.merge(whole)
+        return [(item.key, item.value) for item in read_items(whole) if item.key in ("a", "b")]
+
+    assert backed_up(*before) == [("a", "2"), ("b", "1")]
     take(source, target)
+    target.run("incr a")
+    frozen, taken = source.save(tmp_path / "2"), target.save(tmp_path / "3")
     source.log("finish", 1, True, "", False)
-    for mixed in (
-        [before[0], target.save(tmp_path / "2")],
-        [source.save(tmp_path / "3"), before[1]],
-    ):
-        with pytest.raises(TryAgain):
-            merge(mixed, whole)
+    given = source.save(tmp_path / "4")
+    assert backed_up(given, before[1]) == [1]
+    for paths in ((before[0], taken), (frozen, taken), (given, before[1], taken)):
+        assert backed_up(*paths) == [("b", "1"), ("a", "3")]
 
 
 @pytest.mark.parametrize("handler", [lambda node, words: None, OURS["set"].function])

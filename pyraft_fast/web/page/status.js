@@ -150,6 +150,14 @@ function showGroups({ groups }) {
   )));
 }
 
+function showMoves({ moves }) {
+  byId("moving").hidden = !moves.length;
+  fill("moves", ...moves.map(({ source, target, state, message, slots }) => make(
+    "tr", "", make("td", "", `${source} to ${target}`),
+    make("td", "", message ? `${state}: ${message}` : state), make("td", "number", count(slots)),
+  )));
+}
+
 // Machines. Their state needs a permission of its own, so it is fetched only while one is open.
 
 const items = (number) => `${count(number)} item${number === 1 ? "" : "s"}`;
@@ -295,6 +303,7 @@ function show(status) {
   showFigures(status);
   showMembers(status);
   showGroups(status);
+  showMoves(status);
   showMachines(status);
   showTimes(status);
   showStorage(status);
