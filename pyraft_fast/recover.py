@@ -21,6 +21,9 @@ from pyraft_fast.consensus import rescue
 from pyraft_fast.consensus.rescue import Survivor
 from pyraft_fast.errors import ConfigError, StartError
 from pyraft_fast.flags import Parser
+from pyraft_fast.limits import GROUPS_MAX
+from pyraft_fast.sharding.launcher import folder_of
+from pyraft_fast.sharding.siblings import PORT_STEP, shifted
 from pyraft_fast.storage.lock import lock_folder
 
 DESCRIPTION: Final = """\
@@ -51,15 +54,47 @@ def run(argv: Sequence[str], out: TextIO, terminal: TextIO | None = None) -> int
     args = _parser().parse_args(argv)
     addr = str(parse_address(args.addr)) if args.addr else ""
     nid = _which_node(args.folder, args.nid)
-    lock = lock_folder(args.folder, nid, advice=STOP_IT, traceless=args.dry_run)
+    folders = {number: folder_of(args.folder, number) for number in range(1, GROUPS_MAX)}
+    others = {
+        n: at for n, at in folders.items() if os.path.isdir(at) and nid in rescue.list_nodes(at)
+    }
+    if not others:
+        return _recover(args, args.folder, nid, addr, "", out, terminal)
+    flags = f" --groups {max(others) + 1}"
+    out.write(f"{args.folder} holds group 0, and also the groups {list(others)}.\n\nGROUP 0\n")
+    _recover(args, args.folder, nid, addr, flags, out, terminal)
+    if not args.all_groups:
+        out.write(
+            f"\nTHE GROUPS {list(others)} WERE LEFT AS THEY ARE. If they have lost their majority "
+            "too, add --all-groups.\n"
+        )
+        return 0
+    for number, folder in others.items():
+        out.write(f"\nGROUP {number}\n")
+        own = addr and shifted(addr, number * PORT_STEP)
+        _recover(args, folder, nid, own, None, out, terminal)
+    return 0
+
+
+def _recover(
+    args: argparse.Namespace,
+    folder: str,
+    nid: str,
+    addr: str,
+    flags: str | None,
+    out: TextIO,
+    terminal: TextIO | None,
+) -> int:
+    """Recover one folder. `flags` complete its command line; None if another node starts it."""
+    lock = lock_folder(folder, nid, advice=STOP_IT, traceless=args.dry_run)
     try:
-        if rescue.is_unfinished(args.folder, nid):
-            out.write(f"An interrupted recover of node {nid} in {args.folder} can be finished.\n")
+        if rescue.is_unfinished(folder, nid):
+            out.write(f"An interrupted recover of node {nid} in {folder} can be finished.\n")
             if not args.dry_run:
                 _confirm(nid, args.yes, out, terminal)
-                _print_next_steps(args.folder, nid, rescue.finish(args.folder, nid), out)
+                _print_next_steps(folder, nid, rescue.finish(folder, nid), flags, out)
             return 0
-        survivor = rescue.examine(args.folder, nid)
+        survivor = rescue.examine(folder, nid)
         addr = addr or (survivor.me.addr if survivor.me is not None else "")
         if not addr:
             raise ConfigError(f"node {nid} is not in its member list; give its address with -a")
@@ -71,7 +106,7 @@ def run(argv: Sequence[str], out: TextIO, terminal: TextIO | None = None) -> int
         cluster = random.SystemRandom().getrandbits(64) | 1
         backup = rescue.rescue(survivor, cluster, addr)
         out.write(f"\nNode {nid} is now the one member of cluster {cluster:016x}.\n")
-        _print_next_steps(args.folder, nid, backup, out, addr)
+        _print_next_steps(folder, nid, backup, flags, out, addr)
         return 0
     finally:
         if lock >= 0:
@@ -92,6 +127,9 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument(
         "-a", dest="addr", metavar="IP:PORT", help="its address from now on (default: as before)"
+    )
+    parser.add_argument(
+        "--all-groups", action="store_true", help="recover every group of a machine with --groups"
     )
     parser.add_argument("--dry-run", action="store_true", help="only report what would be done")
     parser.add_argument("--yes", action="store_true", help="do it without asking")
@@ -174,12 +212,14 @@ def _warnings(survivor: Survivor) -> list[str]:
 
 
 def _print_next_steps(
-    folder: str, nid: str, backup: str, out: TextIO, addr: str = "IP:PORT"
+    folder: str, nid: str, backup: str, flags: str | None, out: TextIO, addr: str = "IP:PORT"
 ) -> None:
     words = ["pyraft-fast", "-i", nid, "-a", addr, "--dir", folder]
     out.write(f"The old files are kept in {backup}.\n")
-    out.write(f"Start it:          {shlex.join(words)}\n")
-    others = f"pyraft-fast -i ID -a IP:PORT -e {shlex.quote(addr)}"
+    if flags is None:
+        return
+    out.write(f"Start it:          {shlex.join(words)}{flags}\n")
+    others = f"pyraft-fast -i ID -a IP:PORT -e {shlex.quote(addr)}{flags}"
     out.write(f"Let others join:   {others}   (in an empty folder)\n")
     with contextlib.suppress(OSError):
         out.flush()

@@ -8,21 +8,6 @@ patches:
   - target: {kind: StatefulSet}
     patch: |
       - {op: add, path: /spec/template/spec/containers/0/args/-, value: --groups=3}
-      # A rolling update may take the next pod only when every group on this one has caught up.
-      - op: replace
-        path: /spec/template/spec/containers/0/readinessProbe
-        value:
-          exec:
-            command:
-              - python3
-              - -c
-              - |
-                from urllib.request import urlopen
-                for port in 8080, 8082, 8084:
-                    urlopen(f"http://127.0.0.1:{port}/readyz")
-          periodSeconds: 5
-          timeoutSeconds: 5
-          failureThreshold: 2
   - target: {kind: NetworkPolicy}
     patch: |
       - op: replace

@@ -17,6 +17,7 @@ from pyraft_fast.sharding.guards import bypasses_slots
 from pyraft_fast.sharding.links import Links
 from pyraft_fast.sharding.relay import Relay
 from pyraft_fast.sharding.replica import Replica
+from pyraft_fast.sharding.siblings import Siblings, is_launched
 from pyraft_fast.sharding.state import FIRST, State
 from pyraft_fast.sharding.trust import ADVICE, Trust
 from pyraft_fast.worker.acl import users
@@ -38,6 +39,9 @@ class Agent:
         self.gossip = Gossip(replica, self.links)
         self.relay = Relay(replica, self.links)
         self._router = replica.router
+        number = replica.settings.group_number
+        if number is not None and is_launched():
+            self._router.siblings = Siblings(replica, self.links, number)
         self._jobs: dict[str, Future] = {}
         self._progress: tuple[Any, float] = None, 0.0  # of the import, and when it was made
         self._hand_over_at: float | None = None
@@ -52,6 +56,11 @@ class Agent:
             self._timer.cancel()
             self._timer, self._is_resting = self.replica.loop.call_soon(self._tick), False
 
+    def stop(self) -> None:
+        """The cluster has no groups any more."""
+        self._timer.cancel()
+        self.links.close()
+
     def change(self, words: list[Any]) -> Future:
         """Change users, functions or settings in all groups."""
         if words[0] in (users.SET, users.DELETE) and not self.replica.settings.has_secret:
@@ -59,7 +68,7 @@ class Agent:
         return self.replica.answer(partial(self.links.call, FIRST, "change", packb(words)))
 
     def _tick(self) -> None:
-        replica, state = self.replica, self._router.state
+        replica, state, siblings = self.replica, self._router.state, self._router.siblings
         if replica.is_stopped:
             return
         is_busy = not (state and state.cluster) or state.unfinished or state.stale or state.shares
@@ -73,6 +82,8 @@ class Agent:
         else:
             for group in state.directory.groups.keys() - {state.number}:
                 self._start(f"poll {group}", partial(self.gossip.follow, group))
+                if siblings is not None and group in siblings.addresses:
+                    self._start(f"sibling {group}", partial(siblings.follow, group))
             self._spread_leaders(state, self.gossip.report().down)
             is_locked = replica.is_current and replica.settings.password is not None
             if is_locked and shared.is_open(self._router.store):

@@ -10,10 +10,12 @@ from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.limits import SLOTS
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.sharding.agent import Agent
+from pyraft_fast.sharding.codec import encode
+from pyraft_fast.sharding.entries import END, END_LEVEL, check_end
 from pyraft_fast.sharding.requests import Request
 from pyraft_fast.sharding.shared import FUNCTION
 from pyraft_fast.sharding.slots import Slots
-from pyraft_fast.sharding.state import FIRST
+from pyraft_fast.sharding.state import ENTRY, FIRST
 from pyraft_fast.sharding.trust import Proof
 from pyraft_fast.sharding.views import View
 from pyraft_fast.worker.admin.cluster import replicas_in
@@ -76,6 +78,7 @@ class GroupCommands:
             "REPLICAS": (self._replicas, 3),
             "SLAVES": (self._replicas, 3),
             "FORGET": (self._forget, 3),
+            "UNGROUP": (self._ungroup, 2),
             "HELP": (self._help, 2),
         }
 
@@ -172,6 +175,12 @@ class GroupCommands:
             wanted.append((self._group_of(words[end + 1]), slots))
             at = end + 2
         return self._confirm(self._replica.log, "plan", wanted)
+
+    def _ungroup(self, words: Words) -> Any:
+        check_end(self._router.joined)
+        if self._replica.settings.group_number is not None:
+            raise CommandError("first restart every node without --groups and --group")
+        return self._confirm(self._replica.propose, [ENTRY, END, encode([])], END_LEVEL)
 
     def _forget(self, words: Words) -> Any:
         return self._confirm(self._agent.links.call, FIRST, "forget", self._group_of(words[2]))

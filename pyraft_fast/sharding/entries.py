@@ -15,7 +15,8 @@ from pyraft_fast.sharding.slots import ALL, Slots
 from pyraft_fast.sharding.state import FIRST, LEVEL, Claim, Directory, Listing, Number, State
 from pyraft_fast.worker.words import Words
 
-BEGIN, PUBLISH = "begin", "publish"
+BEGIN, END, PUBLISH = "begin", "end", "publish"
+END_LEVEL: Final = 4  # the first agreement level with a way back
 SENDERS_MAX: Final = 4096  # nodes whose last batch of messages is remembered
 
 
@@ -30,6 +31,9 @@ def apply_entry(router: Router, node: Any, words: Words) -> Any:
         return _begin(router, *decode(arguments, tuple[int, int, Listing]))
     if router.state is None:
         raise TryAgain("this node is not in a group yet")
+    if verb == END and node.store.level >= END_LEVEL:
+        check_end(router.state)
+        return router.ungroup()
     result = invoke(Entries(node, router.state), verb, arguments)
     router.save(router.state)
     return result
@@ -47,6 +51,15 @@ def _begin(router: Router, number: int, count: int, listing: Listing) -> None:
     elif store.databases.count_keys() or store.libraries.known:
         raise ConfigError(f"a cluster that has data can only become group 0, not group {number}")
     router.save(state)
+
+
+def check_end(state: State) -> None:
+    """Raise CommandError unless the cluster can do without groups."""
+    if others := sorted(state.directory.groups.keys() - {FIRST}):
+        flags = " ".join(f"--remove {number}" for number in others)
+        raise CommandError(f"there are other groups; first run pyraft-fast rebalance {flags}")
+    if state.unfinished or state.stale or state.owned != ALL:
+        raise CommandError("not all slots have arrived in group 0 yet")
 
 
 def _publish(router: Router, sender: str, serial: int, messages: bytes) -> None:
@@ -82,8 +95,8 @@ class Entries(Moves):
         known = directory.groups.get(number, listing if is_new else None)
         if known is None or known.token != listing.token:
             raise CommandError(
-                f"the cluster knows another group {number}; start that group with its files, or "
-                "choose an unused number"
+                f"the cluster knows another group {number}; start that group with its files, "
+                "choose an unused number, or remove it with CLUSTER FORGET if it has no slots"
             )
         directory.groups[number] = Listing(known.token, listing.members, known.is_leaving)
         directory.version += 1

@@ -8,9 +8,9 @@ from typing import Final
 
 from pyraft_fast.errors import RaftException
 from pyraft_fast.limits import MEMBERS_MAX
-from pyraft_fast.sharding.links import Links
+from pyraft_fast.sharding.links import NOT_LISTED, Links
 from pyraft_fast.sharding.replica import Replica
-from pyraft_fast.sharding.state import Listing, Member
+from pyraft_fast.sharding.state import FIRST, Listing, Member
 from pyraft_fast.sharding.topology import Report
 from pyraft_fast.worker.admin.cluster import node_id
 from pyraft_fast.worker.admin.info import is_down
@@ -84,7 +84,15 @@ class Gossip:
                 elif group not in topology.lost and group in topology.reports:
                     topology.lost.add(group)
                     topology.reports[group].is_serving = False
-                    replica.host.log_warn(f"lost contact with {error}")
+                    if NOT_LISTED not in str(error):
+                        replica.host.log_warn(f"lost contact with {error}")
+                is_refused = group == FIRST and group in topology.lost and NOT_LISTED in str(error)
+                if is_refused and not topology.is_removed:
+                    topology.is_removed = True
+                    replica.host.log_warn(
+                        "this group has been removed from the cluster; stop its nodes and delete "
+                        "their files"
+                    )
             else:
                 self._hear(group, report)
                 heard_at = replica.loop.time()

@@ -35,6 +35,7 @@ CONNECT_SECONDS: Final = 1.0
 WATCH_SECONDS: Final = 0.1
 ANNOUNCE_SECONDS: Final = 0.05  # part of a move's pause, so a hung node must not hold it up
 IDLE_LINES_MAX: Final = 4  # per address
+NOT_LISTED: Final = "the calling group is not in this node's directory"
 NOT_REPEATED: Final = frozenset({"change", "write"})  # all other verbs are idempotent
 
 
@@ -57,9 +58,15 @@ class Links:
         self._failed: dict[int, dict[str, float]] = {}  # by group: when each address last failed
 
     async def call(
-        self, group: int, verb: str, *arguments: Any, kind: Any = Any, seconds: float = CALL_SECONDS
+        self,
+        group: int,
+        verb: str,
+        *arguments: Any,
+        kind: Any = Any,
+        seconds: float = CALL_SECONDS,
+        only: str = "",
     ) -> Any:
-        """Try the members of a group in turn, and return a result of type `kind`.
+        """Try a group's members in turn, or `only` one, and return a result of type `kind`.
 
         Raises Uncertain if the call may have run, and another RaftException if it has not.
         """
@@ -69,16 +76,16 @@ class Links:
             raise failure
         receiver = state.directory.groups[group].token if state.cluster else ""
         words = "CALL", state.token, receiver, verb, payload
-        watched = None if verb in NOT_REPEATED else group
-        for address in self._addresses(group):
+        watched = None if only or verb in NOT_REPEATED else group
+        for address in [only] if only else self._addresses(group):
             try:
                 limit = LONG_CALL_SECONDS if len(payload) > MIB else seconds
                 return decode(await self._exchange(address, limit, words, watched), kind)
             except (CommandError, OutOfMemory):
                 raise
             except RaftException as error:
-                self._failed[group][address] = self._replica.loop.time()
-                if not isinstance(failure, Uncertain):
+                self._failed.setdefault(group, {})[address] = self._replica.loop.time()
+                if not isinstance(failure, Uncertain) and NOT_LISTED not in str(failure):
                     told = Uncertain if isinstance(error, Uncertain) else ClusterDown
                     failure = told(f"group {group} at {address}: {error}")
                 if isinstance(error, Uncertain) and verb in NOT_REPEATED:

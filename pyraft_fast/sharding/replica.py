@@ -13,7 +13,7 @@ from pyraft_fast.limits import ANSWER_SECONDS_MAX
 from pyraft_fast.settings import Settings
 from pyraft_fast.sharding.codec import encode
 from pyraft_fast.sharding.router import Router
-from pyraft_fast.sharding.state import ENTRY
+from pyraft_fast.sharding.state import ENTRY, LEVEL
 
 
 class Replica(ABC):
@@ -46,7 +46,11 @@ class Replica(ABC):
         """The group's members, as in `worker.admin.info`."""
 
     @abstractmethod
-    def propose(self, words: list[Any]) -> Future:
+    def why_not_ready(self) -> str:
+        """Why this node is not ready, or an empty string."""
+
+    @abstractmethod
+    def propose(self, words: list[Any], level: int = LEVEL) -> Future:
         """Write an entry of the system's own. The future has its result once it is applied here."""
 
     @abstractmethod
@@ -69,6 +73,10 @@ class Replica(ABC):
     def is_leading(self) -> bool:
         """Whether this node should do its group's work."""
         return self.is_current and self.leader == self.settings.nid
+
+    def has_member(self, nid: str) -> bool:
+        """Whether this group has a node with that id."""
+        return any(member["nid"] == nid for member in self.members())
 
     def log(self, verb: str, *arguments: Any) -> Future:
         """Write one of the entries in `entries` or `moves`."""

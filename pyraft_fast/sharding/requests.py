@@ -11,13 +11,14 @@ from pyraft_fast.sharding.chunks import Chunk
 from pyraft_fast.sharding.codec import encode, invoke
 from pyraft_fast.sharding.entries import PUBLISH
 from pyraft_fast.sharding.gossip import Gossip
-from pyraft_fast.sharding.links import Links
+from pyraft_fast.sharding.links import NOT_LISTED, Links
 from pyraft_fast.sharding.moves import can_import
 from pyraft_fast.sharding.replica import Replica
 from pyraft_fast.sharding.shared import Shared
 from pyraft_fast.sharding.slots import ALL, Slots
 from pyraft_fast.sharding.state import FIRST, Attempt, Claim, Listing, Number
 from pyraft_fast.sharding.topology import Report
+from pyraft_fast.worker.admin.shutdown import objection
 
 MEMORY_SHARE_MAX: Final = 0.9  # arriving keys cannot be evicted, and would push out all others
 
@@ -38,8 +39,9 @@ class Request:
             if receiver != state.token:
                 raise TryAgain("this node belongs to another group or cluster")
             if all(one.token != self._sender for one in state.directory.groups.values()):
-                raise TryAgain("the calling group is not in this node's directory")
-        self._check_current()
+                raise TryAgain(NOT_LISTED)
+        if verb not in ("objection", "readiness"):
+            self._check_current()
         return encode(await invoke(self, verb, arguments))
 
     def _check_current(self) -> None:
@@ -57,6 +59,20 @@ class Request:
 
     async def do_write(self, words: bytes, offset: int) -> None:
         await self._replica.write(unpackb(words), offset)
+
+    # For the other groups on this machine
+
+    async def do_readiness(self) -> str:
+        return self._replica.why_not_ready()
+
+    async def do_objection(self) -> str:
+        host = self._replica.host
+        return str(objection(host.nid, await host.request_status()) or "")
+
+    async def do_remove(self, nid: str) -> None:
+        await self._replica.catch_up()
+        if self._replica.has_member(nid):
+            await self._replica.host.request_change("remove", nid)
 
     # As the target of a move
 

@@ -72,7 +72,7 @@ class Touched:
 
 
 class Router:
-    """One node's slot checks. `switched` is called when they begin. Loop thread only."""
+    """One node's slot checks. `switched` is called when they begin or end. Loop thread only."""
 
     def __init__(self, store: Store, switched: Callable[[], None]) -> None:
         self.store = store
@@ -82,6 +82,7 @@ class Router:
         self.touched: Touched | None = None  # only on the node that drives a move
         self.commands: dict[str, Handler] = {}  # these replace built-in ones, and run locally
         self.on_change: Callable[[], None] = lambda: None
+        self.siblings: Any = None  # a `Siblings`, under `--groups`
         self.obstacle = ""  # why the group has not joined yet
         self.relayed: dict[str, int] = {}  # the last batch of messages from each foreign node
         self._gate = store.databases.gate
@@ -114,6 +115,24 @@ class Router:
         stored = self.store.databases.enter(STORE).data.look(KEY)
         if stored is not None:
             self._follow(decode(stored, State))
+        elif self.state is not None:
+            self._end()
+
+    def ungroup(self) -> None:
+        """Become a cluster without groups again."""
+        self.store.databases.change(STORE, ENTRY, lambda store: store.delete(KEY))
+        self._end()
+
+    def _end(self) -> None:
+        self.state = None
+        self._gate.router = None
+        self.store.changes.hides_expiry = None
+        self.topology.clear()
+        self._routes.clear()
+        self._gate.script_routes.clear()
+        self._gate.keyless.clear()
+        self.on_change()
+        self._switched()
 
     def save(self, state: State) -> None:
         """Store the state that a log entry has changed."""

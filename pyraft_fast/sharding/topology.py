@@ -32,12 +32,17 @@ class Topology:
     """Loop thread only."""
 
     def __init__(self) -> None:
+        self.clear()
+
+    def clear(self) -> None:
+        """Forget everything."""
         self.reports: dict[int, Report] = {}  # of every group in the directory
         self.claims: list[Claim] = []
         self.owners = bytearray(SLOTS)
         # Groups whose addresses are only from the log. They may have changed while we were down.
         self.unconfirmed: set[int] = set()
         self.lost: set[int] = set()  # groups that have not answered for a while
+        self.is_removed = False  # group 0 says that it does not know this group
         self._listings: dict[int, Listing] = {}
 
     def follow(self, state: State) -> None:
@@ -69,6 +74,7 @@ class Topology:
             self.reports[number] = report
             self.unconfirmed.discard(number)
             self.lost.discard(number)
+            self.is_removed &= number != FIRST
             if report.claims != self.claims:
                 self.learn(report.claims)
 

@@ -75,6 +75,7 @@ def test_groups_flag_divides_an_existing_cluster(tmp_path):
         children = children_of(node.pid)
         assert node.stop() == 0 and len(children) == 2 and not any(map(alive, children))
         assert "Traceback" not in node.text() and "Task" not in node.text()
+        assert "has become group 0" in node.text() and "][group 1][" in node.text()
         for file in node.folder.glob("raft_*"):
             file.unlink()
         assert node.start().process.wait(60) == 1 and "group 0 has none" in node.text()

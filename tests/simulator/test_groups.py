@@ -2,7 +2,6 @@
 
 import asyncio
 from collections import Counter
-from typing import Any
 
 import pytest
 
@@ -121,7 +120,7 @@ def test_a_hung_leader_of_the_target_costs_one_election(monkeypatch):
         assert pair.world.now - began < 10
 
     number = 2  # the first attempt has moved the group's share
-    monkeypatch.setattr(links.Links.call, "__kwdefaults__", {"kind": Any, "seconds": 30.0})
+    monkeypatch.setitem(links.Links.call.__kwdefaults__, "seconds", 30.0)
     play(monkeypatch, scene)
 
 

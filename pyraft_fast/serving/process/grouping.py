@@ -11,13 +11,15 @@ from pyraft_fast.serving.clients import subscribing
 from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.replica.consensus_link import Request
+from pyraft_fast.serving.replica.readiness import Readiness
 from pyraft_fast.serving.replica.shard import Shard
 from pyraft_fast.sharding.agent import Agent
+from pyraft_fast.sharding.backups import group_logs
 from pyraft_fast.sharding.commands import GroupCommands
 from pyraft_fast.sharding.replica import Replica
 from pyraft_fast.sharding.router import ARRIVING
 from pyraft_fast.sharding.slots import NONE
-from pyraft_fast.sharding.state import FROZEN, LEVEL
+from pyraft_fast.sharding.state import FIRST, FROZEN, LEVEL
 from pyraft_fast.sharding.views import View
 from pyraft_fast.worker.table import unknown_command
 
@@ -27,6 +29,7 @@ class Served(Protocol):
 
     shard: Shard
     front: Front
+    readiness: Readiness
     waits: Any
     status: dict[str, Any]
 
@@ -41,11 +44,16 @@ class Grouping(Replica):
         super().__init__(shard.host, shard.settings, shard.loop, shard.rows.router)
         self.agent: Agent | None = None
         self._service = service
-        self._has_joined = False
+        self._has_joined = self._is_grouped = False
         self._owned = self._served = NONE
         self.router.on_change = self._changed
         if self.settings.group_number is not None:
             self._begin()
+        elif left_out := sorted(one.parent.name for one in group_logs(self.settings.folder)):
+            self.host.log_warn(
+                f"{', '.join(dict.fromkeys(left_out))} in {self.settings.folder} will not run, "
+                "because --groups is missing; add it, or delete the folders of removed groups"
+            )
 
     def _begin(self) -> None:
         agent = self.agent = Agent(self)
@@ -54,9 +62,37 @@ class Grouping(Replica):
         self.host.store.channels.relay = agent.relay.publish
         self._service.waits.put_back_elsewhere = agent.relay.put_back
 
+    def _end(self, agent: Agent) -> None:
+        """The cluster has given up its groups. A node that is told to be in one begins anew."""
+        self._is_grouped, self._owned, self._served = False, NONE, NONE
+        if self._shard.is_current:
+            self.host.log_warn("this cluster has no groups any more, and serves plain clients")
+        if self.settings.group_number is not None:
+            self._shard.gate.router = self.router
+            return
+        agent.stop()
+        self.agent, self.router.commands = None, {}
+        self.host.store.channels.relay = self._service.waits.put_back_elsewhere = None
+
+    def _announce(self) -> None:
+        has_keys = any(store.data for store in self.host.store.databases.selectable())
+        say = self.host.log_warn if has_keys else self.host.log_info
+        say(
+            "this cluster has become group 0, because a node was started with --groups or --group. "
+            "Applications need cluster clients, and get CROSSSLOT for keys in several slots; "
+            "CLUSTER UNGROUP is the way back"
+        )
+
     def _changed(self) -> None:
         """Tell this node's clients what a change of the group's state means for them."""
         state, front = self.router.state, self._service.front
+        if state is None:
+            if self.agent is not None:
+                self._end(self.agent)
+            return
+        if not self._is_grouped and state.number == FIRST and self._shard.is_current:
+            self._announce()
+        self._is_grouped = True
         if self.agent is None:  # another node has turned this cluster into group 0
             try:
                 self._begin()
@@ -65,7 +101,7 @@ class Grouping(Replica):
             for client in list(front.clients.values()):
                 if client.waiting or client.caller.is_queueing:  # its commands have no slot checks
                     client.lapse(RaftException("the cluster is being divided into groups"))
-        if state is None or self.agent is None:
+        if self.agent is None:
             return
         self.agent.wake()
         if state.number and state.cluster and not self._has_joined:
@@ -133,8 +169,11 @@ class Grouping(Replica):
         members = self._shard.applier.members.members
         return [{**peers.get(member.nid, {}), **member._asdict()} for member in members]
 
-    def propose(self, words: list[Any]) -> Future:
-        return self._service.propose(LEVEL, words)
+    def why_not_ready(self) -> str:
+        return self._service.readiness.why_not()
+
+    def propose(self, words: list[Any], level: int = LEVEL) -> Future:
+        return self._service.propose(level, words)
 
     def write(self, words: list[Any], offset: int) -> Future:
         call, row = Call(words, offset, Future(words)), self._shard.rows.find_at(offset, words[0])

@@ -93,7 +93,8 @@ _SUBCOMMANDS: Final = {
     "cluster": {
         **each("countkeysinslot getkeysinslot help info keyslot links myid nodes shards slots", ""),
         **each(
-            "cancelslotmigrations forget getslotmigrations migrateslots replicas slaves", _ADMIN
+            "cancelslotmigrations forget getslotmigrations migrateslots replicas slaves ungroup",
+            _ADMIN,
         ),
     },
     "command": each("count docs getkeys getkeysandflags help info list", "connection"),

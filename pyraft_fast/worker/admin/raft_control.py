@@ -22,7 +22,7 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
-from pyraft_fast.worker.admin.shutdown import shut_down_safely
+from pyraft_fast.worker.admin.shutdown import shut_down_safely, siblings_of
 from pyraft_fast.worker.data.agreement import LEVEL
 from pyraft_fast.worker.data.codes import freeze
 from pyraft_fast.worker.marks import mark
@@ -50,7 +50,7 @@ HELP: Final = (
     "observer never does)",
     "RAFT NODE DEMOTE <nid>: take a member's vote",
     "RAFT NODE PROMOTE <nid>: give it a vote",
-    "RAFT NODE REMOVE <nid>: remove a member",
+    "RAFT NODE REMOVE <nid> [ALL]: remove a member; with ALL, from every group on this machine",
     "RAFT SNAPSHOT: write a snapshot here",
     "RAFT TRANSFER [nid]: hand leadership over",
     "RAFT SHUTDOWN: stop this node, if the other ready nodes form a majority",
@@ -65,7 +65,16 @@ def do_add_node(node: Any, words: Words) -> Any:
 
 @COMMANDS.local("DEL_NODE nid", "0.1.0", "Removes a member from the cluster.")
 def do_del_node(node: Any, words: Words) -> Any:
-    return node.request_change("remove", str(words[1]), "")
+    return _remove(node, str(words[1]))
+
+
+def _remove(node: Any, nid: str, is_everywhere: bool = False) -> Any:
+    if (siblings := siblings_of(node)) is not None:
+        if is_everywhere:
+            return siblings.remove(nid)
+        if groups := siblings.groups_with(nid):
+            node.log_warn(f"node {nid} stays in the groups {groups}; see RAFT NODE REMOVE id ALL")
+    return node.request_change("remove", nid, "")
 
 
 @COMMANDS.local("SAVE", "1.0.0", "Writes a snapshot and waits for it.")
@@ -213,7 +222,9 @@ def _raft_node(node: Any, words: Words) -> Any:
         if option(words[5]) != "OBSERVER":
             raise syntax_error()
         return node.request_change("observe", str(words[3]), str(words[4]))
-    if name in ("REMOVE", "PROMOTE", "DEMOTE") and len(words) == 4:
+    if name == "REMOVE" and len(words) > 3 and list(map(option, words[4:])) in ([], ["ALL"]):
+        return _remove(node, str(words[3]), is_everywhere=len(words) == 5)
+    if name in ("PROMOTE", "DEMOTE") and len(words) == 4:
         return node.request_change(name.lower(), str(words[3]), "")
     raise arity_error("raft|node")
 

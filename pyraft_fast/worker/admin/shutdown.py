@@ -19,8 +19,23 @@ def shut_down_safely(node: Any) -> Future:
         if error is None:
             node.shutdown()
 
-    node.request_status().add_done_callback(decide)
+    def check_own(checked: Future) -> None:
+        if checked.value is None:
+            node.request_status().add_done_callback(decide)
+        else:
+            answer.set(checked.value)
+
+    if (siblings := siblings_of(node)) is None:
+        node.request_status().add_done_callback(decide)
+    else:
+        siblings.check_stop().add_done_callback(check_own)
     return answer
+
+
+def siblings_of(node: Any) -> Any:
+    """The other groups that stop with this node (`sharding.siblings`), or None."""
+    router = node.store.databases.gate.router
+    return None if router is None else router.siblings
 
 
 def objection(nid: str, status: dict[str, Any]) -> RaftException | None:
