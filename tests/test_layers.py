@@ -42,7 +42,7 @@ LAW: dict[str, set[str]] = {
     | {"_dice", "_digest", "_elements", "_entry", "_glob", "_hll", "_lua", "_memory", "_ranks"}
     | {"_resp", "_routing"},
     "sharding": GROUND  # `serving` gives it a `Replica`
-    | {"client", "future", "protocol", "rdb", "security", "storage", "worker"}
+    | {"client", "compiled", "future", "protocol", "rdb", "security", "storage", "worker"}
     | {"_entry", "_resp", "_routing"},
     "serving": GROUND
     | {"sharding"}
@@ -65,7 +65,7 @@ LAW: dict[str, set[str]] = {
     "raft": GROUND | {"common", "deferred", "flags", "machines", "node", "storage", "worker"},
     "log": GROUND | {"future", "storage", "_entry"},
     "resp": {"protocol"},
-    "recover": GROUND | {"consensus", "flags", "storage"},
+    "recover": GROUND | {"consensus", "flags", "sharding", "storage"},
     "moving": GROUND  # drives clusters from outside, but for `restore`
     | {"client", "flags", "rdb", "serving", "sharding", "storage", "worker"}
     | {"_rdb", "_resp", "_routing"},

@@ -46,6 +46,8 @@ class Readiness:
             return "the node is checking that it is up to date"
         if shard.rows.router.is_joining:
             return "the node's group has not joined the cluster yet"
+        if shard.rows.router.topology.is_removed:
+            return "the node's group has been removed from the cluster"
         roles = [one.role for one in shard.applier.members.members if one.nid == shard.host.nid]
         if "learner" in roles:
             return "the node has no vote yet"
@@ -78,8 +80,10 @@ class Readiness:
     def facts(self) -> dict[str, Any]:
         """Return the facts for INFO and metrics."""
         replaying, left = self.is_replaying, max(0, self._target - self._shard.applier.index)
+        siblings = self._shard.rows.router.siblings  # a probe asks about the whole machine
+        unready = self.why_not() or (siblings.why_not_ready() if siblings else "")
         return {
-            "unready": self.why_not(), "replaying": replaying,
+            "unready": unready, "replaying": replaying,
             "replay_remaining": left if replaying else 0,
         }  # fmt: skip
 
