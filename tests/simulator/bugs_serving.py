@@ -204,8 +204,8 @@ ANSWERS: Final[list[Bug]] = [
         "keys end by the clock of the node that applies, not by the entry's time",
         (
             "worker.data.store:Store.begin",
-            "self.now_ms = time_ms\n",
-            f"self.now_ms = time_ms = {_CLOCK}.time_ns() // 1_000_000\n",
+            "self.now_ms = self.entry_ms = time_ms\n",
+            f"self.now_ms = self.entry_ms = time_ms = {_CLOCK}.time_ns() // 1_000_000\n",
         ),
         seeds=10,
     ),

@@ -12,7 +12,7 @@ WAITING: Final[list[Bug]] = [
     bug(
         "element-kept-from-all",
         "an element that was taken for a client who has left is not put back",
-        (f"{_WAITS}_tried", "self._give_back(waiter, value)", "pass"),
+        (f"{_WAITS}_tried", "self.give_back(waiter, value)", "pass"),
         seeds=40,
     ),
     bug(
