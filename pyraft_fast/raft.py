@@ -217,7 +217,9 @@ def parse_default_args(
         args.requirepass, args.requirepass_file = checked.password, None
     if checked.tls_key_pass_file:
         args.tls_key_file_pass, args.tls_key_pass_file = checked.tls_key_file_pass, None
-    configure_logging(args.loglevel, args.logfile)
+    shares_output = getattr(args, "raft_group_count", 1) > 1  # with the nodes of other groups
+    group = getattr(args, "raft_group_number", None) if shares_output else None
+    configure_logging(args.loglevel, args.logfile, group)
     if isinstance(args.addr, GuessedAddress) and is_loopback(args.addr.rpartition(":")[0]):
         logging.getLogger(__name__).warning(
             "found no outward-facing address, so the node listens on %s, for this machine alone; "
@@ -245,14 +247,18 @@ def _warn_of_neighbours(settings: Settings) -> None:
 class LineFormatter(logging.Formatter):
     """Formats lines as pyraft does: `[INFO][1-2(l):2026-11-23 20:51:00.123456] text`."""
 
+    def __init__(self, group: int | None = None) -> None:
+        super().__init__()
+        self._group = "" if group is None else f"[group {group}]"
+
     def format(self, record: logging.LogRecord) -> str:
         """Return one line, followed by the traceback if there is one."""
         stamp = datetime.fromtimestamp(record.created).isoformat(" ", "microseconds")
         text = super().format(record)
         node = getattr(record, "node", None)
         if node is None:
-            return f"[{record.levelname}][{record.name}:{stamp}] {text}"
-        return f"[{record.levelname}][{node}:{stamp}] {text[len(node) + 3 :]}"
+            return f"[{record.levelname}]{self._group}[{record.name}:{stamp}] {text}"
+        return f"[{record.levelname}]{self._group}[{node}:{stamp}] {text[len(node) + 3 :]}"
 
 
 def _is_ours(handler: logging.Handler) -> bool:
@@ -269,13 +275,13 @@ def _has_no_taker(record: logging.LogRecord) -> bool:
     return True
 
 
-def configure_logging(level: str, file_name: str | None) -> None:
+def configure_logging(level: str, file_name: str | None, group: int | None = None) -> None:
     """Log to standard error unless the program has handlers, and to a rotating file if named."""
     logger = logging.getLogger("pyraft_fast")
     ours = [*filter(_is_ours, logger.handlers)]
     if level != "info" or ours or not logger.level:  # the default gives way to the program's level
         logger.setLevel(LOG_LEVELS[level])
-    form = LineFormatter()
+    form = LineFormatter(group)
     for old in ours:
         logger.removeHandler(old)
         old.close()

@@ -7,7 +7,6 @@ removed or still forming must not take the others out of service.
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 from typing import Any, Final
 
@@ -34,18 +33,6 @@ def shifted(address: str, step: int) -> str:
     return str(parse_address(str(Address(host, port + step))))
 
 
-class GroupFormatter(logging.Formatter):
-    """Puts the group behind a line's level, since all groups share standard error."""
-
-    def __init__(self, inner: logging.Formatter, number: int) -> None:
-        super().__init__()
-        self._inner, self._label = inner, f"][group {number}]"
-
-    def format(self, record: logging.LogRecord) -> str:
-        """Return the line."""
-        return self._inner.format(record).replace("]", self._label, 1)
-
-
 class Siblings:
     """Loop thread only, except for `why_not_ready`."""
 
@@ -58,9 +45,6 @@ class Siblings:
             if other != number
         }
         self._obstacles = dict.fromkeys(self.addresses, "it has not answered yet")
-        for handler in logging.getLogger("pyraft_fast").handlers:
-            if handler.formatter is not None:
-                handler.setFormatter(GroupFormatter(handler.formatter, number))
 
     def _with_slots(self) -> list[int]:
         owners = {claim.owner for claim in self._topology.claims}

@@ -243,7 +243,7 @@ def test_cluster_shows_one_shard(node: FakeNode) -> None:
     ids = [node_id(nid) for nid in "123"]
     slots = run(node, "cluster slots")
     assert slots == [
-        [0, 16383, *[["127.0.0.1", 5000 + 10 * at, ids[at - 1], []] for at in (1, 2, 3)]]
+        [0, 16383, *[["127.0.0.1", 5000 + 10 * at, ids[at - 1], {}] for at in (1, 2, 3)]]
     ]
     assert run(follower(), "cluster slots") == slots
     lines = run(node, "cluster nodes").splitlines()
