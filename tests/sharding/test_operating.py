@@ -1,5 +1,6 @@
 """Starting, securing, growing and shrinking a cluster of groups."""
 
+import json
 import signal
 import socket
 import urllib.request
@@ -70,6 +71,9 @@ def test_groups_flag_divides_an_existing_cluster(tmp_path):
             assert client.mget_nonatomic(KEYS) == KEYS
         # If the serving loop stalls, the page shows the last facts that it got.
         eventually(lambda: 'pyraft_group_slots{group="1"} 8192' in metrics(http + 2))
+        with urllib.request.urlopen(f"http://127.0.0.1:{http + 2}/status.json") as page:
+            (move,) = json.load(page)["moves"]
+        assert (move["source"], move["target"], move["slots"]) == (0, 1, 8192)
         backup = tmp_path / "backup"
         assert tool("backup", node.addr, backup).returncode == 0
         children = children_of(node.pid)
