@@ -290,6 +290,7 @@ class Machines:
                     release.shape.code(method), reach_of(method.function, release.shape.kind)
                 ),
                 may_wait=any(one.waits for one in methods.values()), machine=lineage.name,
+                is_internal=any(one.is_internal for one in methods.values()),
             )  # fmt: skip
             if method.is_write:
                 mark(handler, idle=look, grows=method.grows, applied=run.write)

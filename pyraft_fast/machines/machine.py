@@ -79,12 +79,14 @@ class Command(Generic[M, P, R]):
         waits: bool,
         grows: bool = False,
         since: int | None = None,
+        is_internal: bool = False,
     ) -> None:
         self.method = method
         self.is_write = is_write
         self.waits = waits
         self.grows = grows
         self.since = since
+        self.is_internal = is_internal
         self.__doc__ = method.__doc__
         self.__name__ = method.__name__
 
@@ -108,13 +110,14 @@ def write(method: Callable[Concatenate[M, P], R], /) -> Command[M, P, R]: ...
 
 @overload
 def write(
-    *, waits: bool = False, grows: bool = True, since: int | None = None
+    *, waits: bool = False, grows: bool = True, since: int | None = None, internal: bool = False
 ) -> Callable[[Callable[Concatenate[M, P], R]], Command[M, P, R]]: ...
 
 
 def write(
-    method: Any = None, /, *, waits: bool = False, grows: bool = True, since: int | None = None
-) -> Any:
+    method: Any = None, /, *, waits: bool = False, grows: bool = True, since: int | None = None,
+    internal: bool = False,
+) -> Any:  # fmt: skip
     """A command that changes its machine: it runs on every node, in one order, exactly once.
 
     An exception undoes its changes. With `waits`, it may call `self.wait`. Pass `grows=False` if it
@@ -122,8 +125,12 @@ def write(
 
     `since=1` promises that its arguments and answer have meant the same since version 1. Callers of
     any of those versions are then served throughout a rollout.
+
+    An `internal` command can be called only by the node's own program, and not by clients.
     """
-    command = partial(Command, is_write=True, waits=waits, grows=grows, since=since)
+    command = partial(
+        Command, is_write=True, waits=waits, grows=grows, since=since, is_internal=internal
+    )
     return command if method is None else command(method)
 
 
@@ -133,13 +140,15 @@ def read(method: Callable[Concatenate[M, P], R], /) -> Command[M, P, R]: ...
 
 @overload
 def read(
-    *, waits: bool = False, since: int | None = None
+    *, waits: bool = False, since: int | None = None, internal: bool = False
 ) -> Callable[[Callable[Concatenate[M, P], R]], Command[M, P, R]]: ...
 
 
-def read(method: Any = None, /, *, waits: bool = False, since: int | None = None) -> Any:
+def read(
+    method: Any = None, /, *, waits: bool = False, since: int | None = None, internal: bool = False
+) -> Any:
     """A read-only command. It runs on the node that was asked, on current data."""
-    command = partial(Command, is_write=False, waits=waits, since=since)
+    command = partial(Command, is_write=False, waits=waits, since=since, is_internal=internal)
     return command if method is None else command(method)
 
 

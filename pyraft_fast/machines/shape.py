@@ -59,6 +59,7 @@ class Method(NamedTuple):
     signature: inspect.Signature
     since: int  # the first version of the machine in which it has this meaning
     keywords: tuple[str, ...]  # its last parameters, which Python callers must name
+    is_internal: bool
 
     @property
     def pinned(self) -> str:
@@ -368,5 +369,5 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
         raise ConfigError(f"{called}: since must be a version from 1 to {version}, not {since!r}")
     return Method(
         called, command.method, command.is_write, command.waits, command.grows, tuple(parameters),
-        more, answer, signature, since, tuple(keywords),
+        more, answer, signature, since, tuple(keywords), command.is_internal,
     )  # fmt: skip

@@ -11,6 +11,7 @@ cdef class Signature:
     cdef public bint read
     cdef public bint needs_data
     cdef public bint before_auth
+    cdef public bint is_internal
     cdef public object refusal
     cdef public object grows
     cdef public object carried

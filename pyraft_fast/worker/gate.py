@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from pyraft_fast._routing import Route
-from pyraft_fast.errors import HandlerError, Loading, NoAuth, OutOfMemory, RaftException
+from pyraft_fast.errors import HandlerError, Loading, NoAuth, NoPerm, OutOfMemory, RaftException
 from pyraft_fast.worker.table import unknown_command
 from pyraft_fast.worker.words import Words, arity_error
 
@@ -29,6 +29,7 @@ class Signature:
         self.write = self.read = False
         self.needs_data = False  # although it is neither, like SUBSCRIBE
         self.before_auth = False
+        self.is_internal = False  # only the program may call it
         self.refusal: RaftException | None = None  # for example, some nodes lack the command
         self.grows: Callable[[Words], bool] | None = None  # whether it may take more memory
         # Finds the command that this one carries. It may raise RaftException.
@@ -116,6 +117,8 @@ class Gate:
             return caller.malformed(command, words)
         if command.refusal is not None:
             return command.refusal
+        if command.is_internal and caller.is_client:
+            return NoPerm(f"'{command.name}' is internal: only the node's own program may call it")
         if command.carried is not None:
             try:
                 command, inner = command.carried(words)

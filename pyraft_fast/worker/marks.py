@@ -38,6 +38,7 @@ class Marks(NamedTuple):
     codes: Callable[[], tuple[int, int]] | None = None  # in place of `fingerprint` and `reach_of`
     level: int = 1  # the agreement level that it needs
     machine: str = ""  # the typed machine that it belongs to
+    is_internal: bool = False  # clients may not call it
     applied: Handler | None = None  # runs in its place in the log, and checks what it stores
     prepare: Callable[[list[Any]], None] | None = None  # see `gate.Signature`
     grows: bool | Handler = True  # whether it may need more memory; see `growth`

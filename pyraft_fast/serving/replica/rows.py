@@ -183,7 +183,7 @@ class Rows:
             inner.idle_if, inner.idle_least = whole.idle_if, whole.idle_least
             inner.weigh = None if whole.weigh is None else within(whole.weigh, number)
             inner.weigh_least = whole.weigh_least
-            inner.tally = whole.tally
+            inner.tally, inner.is_internal = whole.tally, whole.is_internal
             inner.grows, inner.route = whole.grows, whole.route
             if entry.function is do_once:
                 row = carrying(self, inner)
@@ -266,6 +266,7 @@ class Rows:
         row = Row(entry.name, function, entry.min + 1, most, self.failures)
         self._count(row, entry.name)
         row.write, row.route = entry.logged, self.router.route(entry.name)
+        row.is_internal = marks_of(entry.function).is_internal
         guard = partial(guarded, self.router, entry.name, function, writes=False)
         if row.write:
             row.function = self._writing(function)
