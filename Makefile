@@ -103,6 +103,7 @@ fuzz: $(VENV)/.ready-test
 	$(BIN)/python -m tests.fuzz.fuzz_rdb --count $$(( $(COUNT) / 20 ))
 	$(BIN)/python -m tests.fuzz.fuzz_wire --count $(COUNT)
 	$(BIN)/python -m tests.fuzz.fuzz_ring --count $$(( $(COUNT) / 75 ))
+	$(BIN)/python -m tests.fuzz.fuzz_zookeeper --count $$(( $(COUNT) / 200 ))
 
 ## SEEDS simulated clusters, faults first, then healing: make soak SEEDS=20000 ARGS="--first 1"
 SEEDS ?= 20000

@@ -26,15 +26,19 @@ if TYPE_CHECKING:
     from pyraft_fast.node import RaftNode
     from pyraft_fast.node import RaftNode as Node
     from pyraft_fast.raft import make_default_node, parse_default_args
+    from pyraft_fast.tasks.services import Service
+    from pyraft_fast.worker.acl.login import Login
 
 __all__ = [
     "Future",
     "Index",
     "Leases",
+    "Login",
     "Machine",
     "Node",
     "RaftException",
     "RaftNode",
+    "Service",
     "Table",
     "__version__",
     "converts",
@@ -50,10 +54,12 @@ _HOMES = {
     "Future": "future",
     "Index": "machines.index",
     "Leases": "machines.table",
+    "Login": "worker.acl.login",
     "Machine": "machines.machine",
     "Node": "node",
     "RaftException": "errors",
     "RaftNode": "node",
+    "Service": "tasks.services",
     "Table": "machines.table",
     "converts": "machines.machine",
     "make_default_node": "raft",

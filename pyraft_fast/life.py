@@ -27,6 +27,7 @@ from pyraft_fast.serving.process.signals import on_signals, wait_for_end
 from pyraft_fast.serving.replica.roles import LETTERS
 from pyraft_fast.settings import Settings
 from pyraft_fast.tasks.keeper import Keeper
+from pyraft_fast.tasks.services import Services
 from pyraft_fast.worker.data.view import DataView
 from pyraft_fast.worker.worker import Worker
 
@@ -59,6 +60,7 @@ class _Run:
     sharing: Sharing | None = None
     has_started: threading.Event = dataclasses.field(default_factory=threading.Event)  # or failed
     with_program: threading.Thread | None = None  # stops the node when the program exits
+    services: Services = dataclasses.field(default_factory=Services)
     ending: threading.Thread | None = None
     is_for_all: bool = False  # the other processes of this server must not take the node over
 
@@ -191,6 +193,11 @@ class Life(DataView):
         except OSError as error:
             self.shutdown()
             raise StartError(f"worker at offset {offset} cannot listen: {error}") from None
+        try:
+            self._this_run.services.start(self, self.settings.services)
+        except Exception:
+            self.shutdown()
+            raise
         self._keeper.start()
 
     def _start_web(self) -> None:
@@ -264,6 +271,7 @@ class Life(DataView):
                     run.has_started.wait()
                 sharing.stop_takeover()
             self._keeper.stop()
+            run.services.stop()
             if sharing is not None:
                 sharing.withdraw()
             extra = [worker for offset, worker in self.worker_map.items() if offset]

@@ -10,6 +10,8 @@ from __future__ import annotations
 
 import json
 import random
+import socket
+import ssl
 import threading
 from collections.abc import Callable
 from functools import update_wrapper
@@ -20,7 +22,7 @@ from pyraft_fast.address import parse_address
 from pyraft_fast.client.retrying import Retrier, Retrying
 from pyraft_fast.client.rules import TIMEOUT_SECONDS
 from pyraft_fast.embedding import Embedded
-from pyraft_fast.errors import ConfigError, RaftException, StartError, own
+from pyraft_fast.errors import ConfigError, RaftException, StartError, TryAgain, own
 from pyraft_fast.future import Future
 from pyraft_fast.log import read_later
 from pyraft_fast.machines.calls import Calls, Waiting
@@ -28,12 +30,16 @@ from pyraft_fast.machines.commands import Machines
 from pyraft_fast.machines.feed import Position, read_position
 from pyraft_fast.machines.following import Changes, Condition, until
 from pyraft_fast.machines.machine import Machine
+from pyraft_fast.machines.ordered import Ordered
 from pyraft_fast.peer import Peer
 from pyraft_fast.serving.process.engine import Engine
+from pyraft_fast.serving.process.exposed import refuse_stranger
 from pyraft_fast.serving.process.restoring import import_snapshot
 from pyraft_fast.settings import Settings
 from pyraft_fast.tasks.keeper import Keeper
 from pyraft_fast.tasks.lease import Lease
+from pyraft_fast.worker.acl.categories import Catalogue
+from pyraft_fast.worker.acl.login import Login
 from pyraft_fast.worker.admin.config import change_settings, show_settings
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.data.codes import DATABASE, KEYLESS
@@ -59,6 +65,17 @@ def _arguments_of(
     return give
 
 
+def _add_zookeeper(settings: Settings, port: int) -> None:
+    """Add the parts of the ZooKeeper program. Other nodes do not load them."""
+    from pyraft_fast.zookeeper.server import Server
+    from pyraft_fast.zookeeper.tree import Tree
+
+    server = Server(port)
+    settings.machines = [*settings.machines, Tree]
+    settings.leader_tasks = [*settings.leader_tasks, server.reap]
+    settings.services = [*settings.services, server]
+
+
 class RaftNode(Embedded):
     """One member of a replicated state machine.
 
@@ -73,6 +90,8 @@ class RaftNode(Embedded):
         settings = self.settings = Settings(*args, **kwargs)
         if settings.group_count > 1 and settings.group_number is None:
             raise ConfigError("a node inside a program belongs to one group; name it with --group")
+        if settings.zookeeper_port:
+            _add_zookeeper(settings, settings.zookeeper_port)
         self.nid, self.addr = settings.nid, settings.addr
         self.ip, self.port = parse_address(settings.addr)
         self.ensemble = dict(settings.ensemble or {})
@@ -182,6 +201,14 @@ class RaftNode(Embedded):
         """
         return Retrying(self._find, self._ask_retrying, timeout)
 
+    def ordered(self) -> Ordered:
+        """Calls that run in the order in which you make them, even if you await none of them.
+
+        With `calls = node.ordered()`, `calls[Orders].ship("a")` runs after an earlier
+        `calls[Orders].add("a", "pen", 3)`, and not at all if the cluster fails that call.
+        """
+        return Ordered(self._find, self._ask)
+
     # Routes hold on to these three, and a test cluster may replace what they use later.
 
     def _find(self, machine: type[Machine]) -> Machine:
@@ -215,6 +242,35 @@ class RaftNode(Embedded):
         TimeoutError after `seconds`.
         """
         return until(self.engine.read, self.machines, machine, condition, seconds)
+
+    def catch_up(self) -> Future:
+        """Await this to wait until the node has every acknowledged write, at any read level.
+
+        Raises Unavailable if it cannot reach a majority.
+        """
+        return self.engine.catch_up()
+
+    # For ports of the program's own
+
+    def login(self, name: str = "default", password: str = "") -> Login:
+        """Check a user's password. Without arguments, try the access that needs no password.
+
+        Raises WrongPass, and Unavailable while the node does not know the cluster's users.
+        """
+        if not self.engine.knows_users:
+            raise TryAgain("the node is starting, or runs in another process")
+        return Login(self.store.databases.users, Catalogue(self.worker.table), name, password)
+
+    def tls_context(self) -> ssl.SSLContext | None:
+        """The context of `--tls-port`, or None. Ask for each client: certificates get renewed."""
+        return self.engine.tls_context()
+
+    def check_peer(self, client: socket.socket) -> None:
+        """Raise Denied if `--protected` keeps this client out."""
+        peer, local = (f"{end[0]}:{end[1]}" for end in (client.getpeername(), client.getsockname()))
+        refusal = refuse_stranger(self.settings, self.store.databases.users.lets_in, peer, local)
+        if refusal is not None:
+            raise refusal
 
     # Requests
 

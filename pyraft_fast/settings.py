@@ -514,6 +514,15 @@ class Settings:
             lambda address: address or "",
         ),
     ] = None
+    zookeeper_port: Annotated[
+        int | None,
+        Setting(
+            "--zookeeper-port",
+            "PORT",
+            "also serve ZooKeeper clients, usually on 2181; all nodes need this flag",
+            number(1, 65535, "a port"),
+        ),
+    ] = None
     accept_changes: Annotated[
         bool,
         Setting(
@@ -680,6 +689,7 @@ class Settings:
     cluster_secret: str | None = None  # instead of cluster_secret_file
     machines: Sequence[type[Any]] = ()  # classes that extend `Machine`
     leader_tasks: Sequence[Callable[..., Any]] = ()  # functions that only the leader runs
+    services: Sequence[Any] = ()  # objects that every node starts and stops; see `Service`
 
     # Internal
     load: str = field(default="", init=False)  # the backup that a new cluster starts from
@@ -720,11 +730,17 @@ class Settings:
                 f"{self.expect} nodes are expected, and no other one is listed: list them with -e, "
                 "or give a name that resolves to all of them"
             )
+        if self.zookeeper_port and self.zookeeper_port in (self.port, self.port + 1, self.tls_port):
+            raise ConfigError(
+                f"the node itself uses port {self.zookeeper_port}; choose another --zookeeper-port"
+            )
         self.check_security()
         if self.group_count > 1 or self.group_number is not None or self.group_seeds:
             self._check_groups()
 
     def _check_groups(self) -> None:
+        if self.zookeeper_port:
+            raise ConfigError("--zookeeper-port needs a cluster of one group; leave out --groups")
         if bool(self.group_number) != bool(self.group_seeds):
             raise ConfigError("--group-seeds and a --group other than 0 must be given together")
         if self.group_number and (self.machines or self.leader_tasks):

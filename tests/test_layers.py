@@ -50,6 +50,8 @@ LAW: dict[str, set[str]] = {
     | CODECS,
     "machines": GROUND | {"future", "protocol", "worker", "_digest", "_elements", "_entry"},
     "ready": {"errors", "machines"},  # as any program could write them
+    "zookeeper": {"errors", "machines"}  # a program: the rest are the package's public names
+    | {"Index", "Login", "Machine", "Node", "RaftException", "__version__", "read", "write"},
     "client": GROUND | {"future", "machines", "protocol", "_resp", "_routing"},
     "tasks": {"errors", "future", "link", "machines"},
     "peer": {"address"},
@@ -60,7 +62,8 @@ LAW: dict[str, set[str]] = {
     "life": GROUND | {"link", "machines", "relay", "serving", "tasks", "web", "worker"},
     "embedding": {"future", "life", "serving"},
     "node": GROUND
-    | {"client", "future", "embedding", "log", "machines", "peer", "serving", "tasks", "worker"},
+    | {"client", "future", "embedding", "log", "machines", "peer", "serving", "tasks", "worker"}
+    | {"zookeeper"},
     "deferred": {"node"},
     "raft": GROUND | {"common", "deferred", "flags", "machines", "node", "storage", "worker"},
     "log": GROUND | {"future", "storage", "_entry"},
@@ -82,7 +85,9 @@ LAW: dict[str, set[str]] = {
     | {"versions"},
     "run_raft": {"cli"},
     "__main__": {"cli"},
-    "__init__": GROUND | {"future", "machines", "node", "raft", "resp", "protocol"},
+    "__init__": GROUND
+    | {"future", "machines", "node", "raft", "resp", "protocol"}
+    | {"tasks", "worker"},
 }
 
 # The standard modules that the core may import. It must have no I/O, clock or randomness.

@@ -54,6 +54,7 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
     "slow_us": [("-1", -1), ("0", 0), ("5000", 5000)],
     "slow_log_max": [("0", 0), ("1000", 1000)],
     "latency_ms": [("100", 100)],
+    "zookeeper_port": [("2181", 2181)],
     "group_count": [("4", 4)],
     "group_number": [("0", 0)],
     "http": [
@@ -93,6 +94,7 @@ BAD: dict[str, list[str]] = {
     "group_count": ["0", "65"],
     "group_number": ["-1", "64"],
     "group_seeds": ["", "a:1,b"],
+    "zookeeper_port": ["0", "65536"],
     "http": ["8010", "127.0.0.1:http", "127.0.0.1:0"],
 }
 SWITCHES = {

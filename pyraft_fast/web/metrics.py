@@ -71,6 +71,11 @@ def _groups(name: str) -> Callable[[Facts], Samples]:
     return read
 
 
+def _services(facts: Facts) -> Samples:
+    services = facts.get("services", {}).items()
+    return [((service, name), value) for service, own in services for name, value in own.items()]
+
+
 def _errors(facts: Facts) -> Samples:
     found: dict[str, int] = {}
     for tally in (*dict(facts["tallies"]).values(), *facts["other_tallies"]):
@@ -318,6 +323,11 @@ MEASURES: Final = (
     Measure(
         "pyraft_relay_dropped_total", COUNTER,
         "Published messages that could not be passed to another group.", _fact("relay_dropped"),
+    ),
+    Measure(
+        "pyraft_service", GAUGE,
+        "Numbers that services report, such as the `sessions` and `znodes` of `zookeeper`.",
+        _services, ("service", "name"),
     ),
 )  # fmt: skip
 

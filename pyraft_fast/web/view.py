@@ -33,6 +33,7 @@ def status_of(facts: Mapping[str, Any], history: History) -> dict[str, Any]:
         "groups": facts.get("groups", []),
         "moves": facts.get("moves", []),
         "machines": facts.get("machines", []),
+        "services": facts.get("services", {}),
         "voters": len(facts["voters"]),
         "log": {
             "committed": facts["commit_index"],

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
+import ssl
 from typing import Final
 
 from pyraft_fast.errors import broken
@@ -63,10 +64,15 @@ class Ports:
     def _plain(self) -> Connection:
         return Connection(self._front)
 
+    def tls_context(self) -> ssl.SSLContext | None:
+        """The context for the next TLS client, or None without a TLS port. For any thread."""
+        kept = self._context
+        return None if kept is None else kept.get().for_mode(self._settings.tls_auth_clients)
+
     def _secured(self) -> SecuredStream:
-        if self._context is None:
+        context = self.tls_context()
+        if context is None:
             raise broken("a port for TLS has certificates")
-        context = self._context.get().for_mode(self._settings.tls_auth_clients)
         return SecuredStream(self._plain, context, self._room, self._lobby, self._not_secured)
 
     def _not_secured(self, error: Exception | None) -> None:

@@ -13,6 +13,7 @@ import logging
 import os
 import signal
 import socket
+import ssl
 import threading
 import time
 from collections import deque
@@ -216,6 +217,15 @@ class Engine:
         if service is None or not service.shard.started.done():
             return False
         return service.shard.is_current or (service.door.has_copy and service.door.allows(["info"]))
+
+    def tls_context(self) -> ssl.SSLContext | None:
+        """The context for a new TLS client, or None without `--tls-port`. Raises TryAgain."""
+        if not self.settings.tls_port:
+            return None
+        ports = None if self._service is None else self._service.ports
+        if ports is None:
+            raise TryAgain("the node is not running in this process, so it has no certificate")
+        return ports.tls_context()
 
     def reset_stats(self) -> None:
         """Zero the counters."""

@@ -58,6 +58,7 @@ def gather(host: Host, settings: Settings, service: Service) -> dict[str, Any]:
         snapshot_bytes=writer.last_bytes,
         snapshot_took_seconds=writer.last_seconds,
         snapshot_failures=writer.failures,
+        services={one.name: dict(one.facts()) for one in settings.services},
         recent=list(service.shard.recent),
         time=time.time(),
         **_disk(settings.folder),

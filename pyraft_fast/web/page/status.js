@@ -261,7 +261,7 @@ function showTimes({ times }) {
   )));
 }
 
-function showStorage({ disk, memory, snapshot, keys, log, time }) {
+function showStorage({ disk, memory, snapshot, keys, log, time, services }) {
   const free = disk.size ? disk.free / disk.size : 1;
   fill(
     "disk",
@@ -277,6 +277,9 @@ function showStorage({ disk, memory, snapshot, keys, log, time }) {
     "Newest snapshot": snapshot.writing ? "being written" : last,
     Memory: `${bytes(memory.serving)} + ${bytes(memory.consensus)} for consensus`,
   };
+  for (const [name, facts] of Object.entries(services)) {
+    rows[name] = Object.entries(facts).map(([what, number]) => `${count(number)} ${what}`).join(", ");
+  }
   fill("storage", ...Object.entries(rows).flatMap(([name, text]) => [make("dt", "", name), make("dd", "", text)]));
 }
 
