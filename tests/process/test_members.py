@@ -86,7 +86,7 @@ def test_host_name_as_id(nodes: Callable[..., Node]) -> None:
 
 @pytest.mark.usefixtures("handlers_kept")
 def test_port_only(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The node keeps its files even if the machine gets a new address."""
 
@@ -103,12 +103,13 @@ def test_port_only(
         assert parse(*flags).nid.startswith("10.0.0.7:")
     (tmp_path / segment_name("10.0.0.9:5010", 1)).touch()
     assert parse("-a", ":5010").nid == "10.0.0.7:5010", "which of the two is not known"
-    assert not capsys.readouterr().err
+    assert not caplog.text
     monkeypatch.setattr(address, "own_host", lambda: "127.0.1.1")
     parse("-a", ":5010")
-    assert "for this machine alone" in capsys.readouterr().err
+    assert "for this machine alone" in caplog.text
+    caplog.clear()
     parse("-a", "127.0.1.1:5010")
-    assert not capsys.readouterr().err
+    assert not caplog.text
 
 
 def test_bind_and_advertised_address_differ(nodes: Callable[..., Node]) -> None:
