@@ -211,7 +211,7 @@ class Server(Shard):
             entries_skipped=idle, currency_changed=idle,
             ask_again=idle, begin_load=idle, hears=lambda: False, foreign={},
             mine=SimpleNamespace(offers={}),
-            ended=self._again,
+            ended=self._again, is_undecided=False,
             store=SimpleNamespace(
                 changes=SimpleNamespace(on_replaced=idle),
                 databases=SimpleNamespace(
@@ -230,7 +230,8 @@ class Server(Shard):
         self.applier: Any = Applier(dice, cluster, files, self.own)
         self.gate = self.reader = quiet
         self.host = self.callbacks = self.read_queue = self._owner = self.guard = quiet
-        quiet.waits = Nobody()
+        quiet.waits, quiet.track = Nobody(), SimpleNamespace(every=0)
+        self.outcomes = SimpleNamespace(unwritten=[], snapshot_taken=id, close=list)
         self.versions = self.rows = self.expiry = self.clocks = quiet
         self.standstill: Any = NoStandstill()
         self.requests = self.restarts = self.started = quiet

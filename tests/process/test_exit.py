@@ -37,9 +37,9 @@ REASON = "out of memory in handler 'boom'"
 
 def end_of(folder: Path, way: str, port: int = 0) -> tuple[int, str, str]:
     """Run the program with the ending `way`. Returns its exit status, stdout and stderr."""
-    text = PROGRAM.replace("{port}", str(port or free_port())) + way
+    (folder / "program.py").write_text(PROGRAM.replace("{port}", str(port or free_port())) + way)
     done = subprocess.run(
-        [sys.executable, "-c", text], cwd=folder, capture_output=True, text=True, timeout=60
+        [sys.executable, "program.py"], cwd=folder, capture_output=True, text=True, timeout=60
     )
     return done.returncode, done.stdout, done.stderr
 

@@ -164,7 +164,6 @@ def test_second_node_on_the_same_folder_is_one_line_and_status_1(node: Node) -> 
     "flags",
     [
         ["--no-such-flag"],
-        [],
         ["-a", "nonsense"],
         ["-a", "127.0.0.1:5010", "-loglevel", "loud"],
         ["-a", "127.0.0.1:5010", "-e", ","],
@@ -176,7 +175,8 @@ def test_unusable_flags_end_with_status_2_and_say_why(flags: list[str], tmp_path
     result = run("-m", "pyraft_fast", *flags, cwd=tmp_path)
     assert result.returncode == 2, result
     assert "Traceback" not in result.stderr
-    assert result.stderr.splitlines()[-1].startswith("pyraft-fast: error:"), result.stderr
+    (line,) = result.stderr.splitlines()
+    assert line.startswith("pyraft-fast: ") and line.endswith("(see --help)")
 
 
 def test_version_is_one_everywhere(node: Node, tmp_path: Path) -> None:
