@@ -32,7 +32,11 @@ cdef class Outcome:
     """
 
     cdef public bint is_on  # the agreement level has outcomes
-    cdef readonly list log  # alternating names and digests; never replaced
+    # Alternating names and digests. Consecutive commands of one name share a digest, and the last
+    # digest is still in `last_word`. The list is never replaced.
+    cdef readonly list log
+    cdef str last_name
+    cdef u64 last_word
     cdef readonly u64 machines
     cdef readonly u64 keys
     cdef readonly bint has_handlers  # a plain handler has run, in this entry or an earlier one
@@ -49,11 +53,10 @@ cdef class Outcome:
 
     def add_items(self, str title, dict changes, dict deadlines, /):
         """Like `add`, for the changes to one part of a machine's state."""
+        cdef u64 due
         if self.is_open:
-            self.word += mixed(
-                walk(title, 0),
-                mixed(mapping(changes, IS_DICT, WHOLE), mapping(deadlines, IS_DICT, WHOLE)),
-            )
+            due = mapping(deadlines, IS_DICT, WHOLE) if deadlines else 0
+            self.word += mixed(walk(title, 0), mapping(changes, IS_DICT, WHOLE) + due)
 
     def add_failure(self, str name, u64 position, /):
         """Record that a built-in command has ended in an unexpected exception."""
@@ -66,16 +69,21 @@ cdef class Outcome:
         else:
             self.keys = mixed(self.keys, word) | 1
             self.has_handlers |= kind == RUNS_HANDLER
-        self.log.append(name)
-        self.log.append(word)
+        if name is not self.last_name and name != self.last_name:
+            if self.log:
+                self.log.append(self.last_word)
+            self.log.append(name)
+            self.last_name, self.last_word = name, 0
+        self.last_word = mixed(self.last_word, word)
         return 0
 
     def take(self, /):
         """End the entry. Returns its digest, which is 0 without checked commands, and its log."""
         cdef u64 total = mixed(self.machines, self.keys) | 1 if self.log else 0
-        log = self.log[:]
+        log = [*self.log, self.last_word] if self.log else []
         del self.log[:]
         self.machines = self.keys = 0
+        self.last_name = None
         return total, log
 
 

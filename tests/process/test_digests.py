@@ -121,7 +121,9 @@ def test_a_handler_that_is_not_deterministic_is_caught(made: Made, mode: str, ha
     ended = [node for node in cluster.nodes if node.process and node.process.poll() is not None]
     for node in ended:
         said = end_of(node)
-        assert re.search(rf"since entry \d+: handler '{handler}' \(command \d+ of", said), said
+        assert re.search(rf"since entry \d+: handler '{handler}' (\(command \d+ of|had a)", said), (
+            said
+        )
         assert "delete them and start the node again" in said
 
 

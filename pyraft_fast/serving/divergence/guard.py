@@ -93,6 +93,7 @@ class Guard:
         self.judge.members(
             (member.nid, member.incarnation, member.role == "voter") for member in members.members
         )
+        self.track.has_peers = not self.judge.alone
         self._changed()
 
     def turn(self) -> bool:
@@ -254,10 +255,11 @@ class Guard:
             details = self.track.details(verdict.index)
             place = -1 if details is None else first_command(details.digests, answer.commands)
             if details is not None and place >= 0:
-                among = "the entry" if self.track.is_sampled(verdict.index) else "those compared"
+                is_whole = self.track.is_sampled(verdict.index)  # the details list each command
+                where = f" (command {place + 1} of the entry)" if is_whole else ""
                 self._culprit = (
-                    f"handler {details.names[place]!r} (command {place + 1} of {among}) had a "
-                    f"different result here than on {_nodes(verdict.others)}"
+                    f"handler {details.names[place]!r}{where} had a different result here than on "
+                    f"{_nodes(verdict.others)}"
                 )
 
     def _stop(self) -> None:

@@ -72,6 +72,7 @@ class Track:
         self._since = self._total = 0  # the sum over every 16th entry and all outcomes
         self._all_since = self._all_total = 0  # and in mode `all` over all of them
         self.fresh: list[tuple[int, int]] = []  # (index, digest) not yet told to others
+        self.has_peers = True  # somebody may ask for details
         self.has_new_outcomes = False  # the others have not been told the sum that includes them
         self._store = store
         self._known: dict[int, tuple[int | None, int, int]] = {}  # digest, totals
@@ -113,14 +114,14 @@ class Track:
         elif outcome:
             self._total = (self._total + mix(index, outcome)) & WORD
         if outcome:
-            self.has_new_outcomes = True
+            self.has_new_outcomes = self.has_peers
         self.count += 1
         order = self._order
         self._known[index] = (digest, self._total, self._all_total)
         order.append(index)
         if len(order) > ENTRIES_MAX:
             del self._known[order.popleft()]
-        if log:
+        if log and self.has_peers:
             self._keep_details(index, log)
 
     def _digest_notes(self, index: int) -> tuple[int, list[Any]]:
