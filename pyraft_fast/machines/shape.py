@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import inspect
 import logging
+import threading
 import zlib
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, MutableMapping
@@ -33,6 +34,7 @@ logger = logging.getLogger(__name__)
 DICTS: Final = (dict, Table, Leases, MutableMapping, Mapping, defaultdict, Counter)
 NONE: Final = inspect.Parameter.empty  # in place of a default
 VERSION: Final = "@version"  # of the state, among the fields of a machine that states one
+_INSPECTING: Final = threading.RLock()  # `_look` changes the class that another thread would walk
 
 
 class Parameter(NamedTuple):
@@ -184,8 +186,9 @@ def shape_of(kind: type[Machine]) -> Shape:
     """The shape of a machine's class. Raises ConfigError if the class is invalid."""
     known = kind.__dict__.get("_shape")
     if known is None:
-        known = _look(kind)
-        kind._shape = known  # type: ignore[attr-defined]
+        with _INSPECTING:
+            known = kind.__dict__.get("_shape") or _look(kind)
+            kind._shape = known  # type: ignore[attr-defined]
     return known
 
 

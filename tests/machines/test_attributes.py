@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import re
+import sys
+import threading
 from collections import Counter, defaultdict, deque
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import cache, cached_property
 from typing import Any
@@ -12,6 +15,7 @@ import pytest
 
 from pyraft_fast import Machine, read, write
 from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.machines.shape import shape_of
 from pyraft_fast.testing import Cluster
 from pyraft_fast.worker.waiting import Wait
 from tests.machines.bench import Bench, machine
@@ -200,3 +204,27 @@ class Careful(Machine):
 def test_except_exception_does_not_swallow_a_wait() -> None:
     assert isinstance(Bench(Careful).command("careful.take"), Wait)
     assert Bench(Careful, level=3).command("careful.take") == -1
+
+
+def test_threads_may_use_a_class_for_the_first_time_together() -> None:
+    class Tickets(Machine):
+        issued = 0
+        sold: int = 0
+
+        @write
+        def next(self) -> None:
+            self.issued += 1
+
+    start = threading.Barrier(4)
+
+    def inspect(_: int) -> int:
+        start.wait()
+        return id(shape_of(Tickets))
+
+    interval = sys.getswitchinterval()
+    sys.setswitchinterval(1e-6)
+    try:
+        with ThreadPoolExecutor(4) as pool:
+            assert len(set(pool.map(inspect, range(4)))) == 1
+    finally:
+        sys.setswitchinterval(interval)
