@@ -42,6 +42,7 @@ def dial(request, node, tmp_path):
 
 def test_many_clients_are_served_and_leave_no_descriptors(node, dial):
     descriptors = f"/proc/{node.process.pid}/fd"
+    eventually(lambda: any(node.folder.glob("*.outcomes")))  # the last file that a node opens
     before = len(os.listdir(descriptors))
     count = min(3000 if IS_LONG else 200, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2)
     with contextlib.ExitStack() as stack:
