@@ -174,6 +174,11 @@ class Seat(Engine):
             "voters": [one.nid for one in members], "learners": [],
         }  # fmt: skip
 
+    @property
+    def knows_users(self) -> bool:
+        """See `Engine`."""
+        return True
+
     def reset_stats(self) -> None:
         """See `Engine`."""
 

@@ -9,6 +9,7 @@ import os
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import flask
@@ -23,6 +24,7 @@ from pyraft_fast.errors import (
     NoAnswer,
     StartError,
     Unavailable,
+    WrongPass,
 )
 from pyraft_fast.testing import Cluster
 from pyraft_fast.worker.worker import Worker
@@ -76,10 +78,18 @@ async def lives(node: Node) -> bool:
     return await node.wait_stopped() == 0
 
 
+LOCAL_CLIENT = SimpleNamespace(
+    getpeername=lambda: ("127.0.0.1", 40000), getsockname=lambda: ("127.0.0.1", 2181)
+)
 FIRST_CALLS: dict[str, Callable[[Any], object]] = {
     "__getitem__": lambda node: node[Desk].put("a").get() == 1,
     "sync": lambda node: node.sync[Desk].put("a") == 1,
     "retrying": lambda node: node.retrying().sync[Desk].put("a") == 1,
+    "ordered": lambda node: node.ordered()[Desk].put("a").get() == 1,
+    "catch_up": lambda node: node.catch_up().get(),
+    "login": lambda node: node.login() and refuses(WrongPass, lambda: node.login("nobody", "x")),
+    "check_peer": lambda node: node.check_peer(LOCAL_CLIENT) is None,
+    "tls_context": lambda node: node.tls_context() is None,
     "changes": lambda node: next(node.changes(Desk)).value == {"notes": {}},
     "until": lambda node: node.until(Desk, lambda desk: not desk.notes).get(),
     "propose": lambda node: node.propose(["incr", "n"]) == 1,

@@ -200,7 +200,7 @@ def test_commands_need_the_rights_to_keys_that_they_need_in_redis(their: Any) ->
     assert mine == theirs
 
 
-ONLY_HERE = {"client|consistency", "client|no-touch", "client|setinfo"}
+ONLY_HERE = {"client|consistency", "client|no-touch", "client|setinfo", "cluster|ungroup"}
 ONLY_HERE |= {"cluster|cancelslotmigrations", "cluster|getslotmigrations", "cluster|migrateslots"}
 
 
