@@ -16,6 +16,7 @@ from typing import Final, TextIO
 from pyraft_fast.console.members import HOST, PORT_MAX, PORT_STEP, Member, free_port
 from pyraft_fast.errors import ConfigError, StartError
 from pyraft_fast.flags import Parser
+from pyraft_fast.link.spawn import is_open
 
 NODES_MAX: Final = 9
 POLL_SECONDS: Final = 0.2
@@ -102,7 +103,7 @@ class Supervisor:
         self._out = out
         self._about_data = about_data
         self._has_colors = out.isatty() and not os.environ.get("NO_COLOR")
-        self._keyboard = [0] if _is_open(0) else []  # standard input, until it ends
+        self._keyboard = [0] if is_open(0) else []  # standard input, until it ends
         self._is_quiet = True  # starting and stopping take 50 routine lines, which we leave out
         self._stops = 0  # how often the user has asked us to stop
 
@@ -259,11 +260,3 @@ def shortened(line: str) -> str:
 
 def _how(status: int) -> str:
     return f"ended with status {status}" if status >= 0 else f"was killed by signal {-status}"
-
-
-def _is_open(fd: int) -> bool:
-    try:
-        os.fstat(fd)
-    except OSError:
-        return False
-    return True

@@ -173,7 +173,7 @@ def _execute(module: str, fds: Sequence[int]) -> subprocess.Popen[bytes]:
         command,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,  # the user's program may write data there
-        stderr=None if _is_open(2) else subprocess.DEVNULL,
+        stderr=None if is_open(2) else subprocess.DEVNULL,
         env=child_environment(),
         pass_fds=fds,
         close_fds=True,
@@ -181,7 +181,8 @@ def _execute(module: str, fds: Sequence[int]) -> subprocess.Popen[bytes]:
     )
 
 
-def _is_open(fd: int) -> bool:
+def is_open(fd: int) -> bool:
+    """Whether this process has the descriptor. A daemon may lack its standard streams."""
     try:
         os.fstat(fd)
     except OSError:
