@@ -48,7 +48,7 @@ start one node of three:
 """
 PORT_IN_USE = re.compile(r"port \d+ \(for (clients|other nodes)\) on \S+ is in use")
 NEXT_PORT = ". Each node also uses its port + 1, so keep nodes at least 2 apart"
-# What people try first, and what they are looking for.
+# Words that people try first, and the commands that they mean.
 SYNONYMS = {
     **dict.fromkeys(("start", "run", "serve", "server", "up", "cluster", "demo"), "dev"),
     **dict.fromkeys(("info", "health", "members", "nodes", "ps"), "status"),

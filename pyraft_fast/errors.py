@@ -126,7 +126,7 @@ class BusyGroup(CommandError):
 class HandlerError(RaftException):
     """The named handler raised an exception. The changes it made before that are kept.
 
-    What a caller gets is also an instance of that exception's class; see `with_class_of_cause`.
+    The caller's error is also an instance of that exception's class; see `with_class_of_cause`.
     """
 
 

@@ -17,7 +17,7 @@ _PORT: Final = "give the address with -a, as in -a 127.0.0.1:6379"
 _JOIN: Final = "nodes elect their leader; join a cluster with -e HOST:PORT"
 _LOG: Final = "every write is saved in the folder of --dir, so leave it out"
 _SERVICE: Final = "a node runs in the foreground; start it with systemd or another supervisor"
-# What to do instead of a flag of redis-server. Those named like a setting in CONFIG are derived.
+# Advice for flags of redis-server. It is derived for those named like a setting in CONFIG.
 REDIS_FLAGS: Final = {
     **{one.config: f"use {one.flag}" for one in SETTINGS.values() if one.config},
     **dict.fromkeys(("p", "port", "host", "unixsocket"), _PORT),

@@ -86,7 +86,7 @@ class Pending(_Coroutine[R_co]):
 
     @property
     def cr_frame(self) -> FrameType | None:
-        """Where a task is waiting."""
+        """The frame in which a task is waiting."""
         return next((run.gi_frame for run in [*getattr(self, "_runs", {}).values()]), None)
 
 

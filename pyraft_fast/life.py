@@ -55,7 +55,7 @@ class _OpenProperty(Generic[T]):
 
 @dataclasses.dataclass(slots=True)
 class _Run:
-    """What belongs to one run of a node. It is one object because nodes need few attributes."""
+    """The state of one run of a node. It is one object because nodes need few attributes."""
 
     sharing: Sharing | None = None
     has_started: threading.Event = dataclasses.field(default_factory=threading.Event)  # or failed

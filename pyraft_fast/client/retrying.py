@@ -41,7 +41,7 @@ MEMBER: Final = "127.0.0.1:1"  # the rules need an address; nothing connects to 
 
 
 class Host(Protocol):
-    """What a retrier needs from its node."""
+    """The parts of a node that a retrier uses."""
 
     @property
     def nid(self) -> str:

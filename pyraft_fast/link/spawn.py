@@ -200,7 +200,7 @@ def _above_stdio(fd: int, lent: contextlib.ExitStack) -> int:
 
 
 def interpreter() -> str:
-    """The path of this Python. Where it is embedded, as in uWSGI, `sys.executable` is the host.
+    """The path of this Python. In a host such as uWSGI, `sys.executable` names the host instead.
 
     Raises StartError if there is none.
     """

@@ -361,7 +361,7 @@ class DefaultMap(Map):
 
 
 def factory_of(codec: Codec) -> Callable[[], Any]:
-    """What makes the empty value of a type, such as 0 or []. Raises TypeError if there is none."""
+    """The factory of a type's empty value, such as 0 or []. Raises TypeError if there is none."""
     if isinstance(codec, Items):
         return codec.cls
     if isinstance(codec, DefaultMap):
