@@ -182,13 +182,17 @@ class Line:
         self.parser.feed(data)
         for value in self.parser.take():
             self.lines.answered += 1
-            is_error = isinstance(value, ReplyError)
-            require(not is_error or str(value).startswith(ERRORS), "an error a client may see",
-                    self.machine.nid, value)  # fmt: skip
-            if self.heard is not None and not self.waiting:
-                self.heard(value)
-            else:
-                self.waiting.popleft().set_result(value)
+            self.receive(value)
+
+    def receive(self, value: Any) -> None:
+        """Take one reply or message."""
+        is_error = isinstance(value, ReplyError)
+        require(not is_error or str(value).startswith(ERRORS), "an error a client may see",
+                self.machine.nid, value)  # fmt: skip
+        if self.heard is not None and not self.waiting:
+            self.heard(value)
+        else:
+            self.waiting.popleft().set_result(value)
 
     def end(self) -> None:
         """End the connection, and answer all waiting commands with LOST."""
@@ -232,10 +236,10 @@ class Lines:
         if error is not None:
             self.world.broken(error)
 
-    def dial(self, machine: Machine) -> Line:
+    def dial(self, machine: Machine, kind: type[Line] = Line) -> Line:
         """Connect to a running node, which may refuse."""
         self.count += 1
-        line = Line(self, machine)
+        line = kind(self, machine)
         self.open[line] = None
         line.dial()
         return line

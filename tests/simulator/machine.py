@@ -56,6 +56,9 @@ class SimHost:
         self.worker_map = {0: worker_of(machine.program)}
         self.service: Any = None
 
+    def attach(self, service: Any) -> None:
+        self.service = service
+
     @property
     def random(self) -> Any:
         applier = self.service.shard.applier
@@ -356,9 +359,8 @@ class Machine:
         self.serving = process
         process.soon(self._begin)
 
-    def _begin(self) -> None:
-        assert self.serving is not None
-        snapshot_module.remove_leftovers(self.folder, self.nid)
+    def make_host(self) -> tuple[Any, Settings]:
+        """Return the program that a new serving process runs, and its settings."""
         shape = self.simulation.shape
         settings = Settings(
             nid=self.nid,
@@ -377,7 +379,13 @@ class Machine:
             eviction=shape.eviction,
         )
         settings.ring_bytes, settings.segment_bytes = self.ring_bytes, shape.segment_bytes
-        host = self.host = SimHost(self)
+        return SimHost(self), settings
+
+    def _begin(self) -> None:
+        assert self.serving is not None
+        snapshot_module.remove_leftovers(self.folder, self.nid)
+        host, settings = self.make_host()
+        self.host = host
         loop = self.serving.loop
 
         def spawn(loop: Any, events: Any) -> Any:
@@ -385,7 +393,8 @@ class Machine:
             return child_module.ConsensusChild(settings, me, 0, loop, events)
 
         service = service_module.Service(host, settings, Callbacks(host), loop, spawn)
-        self.service = host.service = service
+        self.service = service
+        host.attach(service)
         service.stopped.add_done_callback(self.world.aloud(lambda _: self._stopped()))
         service.shard.started.add_done_callback(self.world.aloud(self._started))
         service.start((self.host_ip, self.port))  # type: ignore[arg-type]
@@ -490,12 +499,12 @@ class Machine:
         self.host_ip = f"10.0.1.{number}"
         self.addr = f"{self.host_ip}:{self.port}"
 
-    def shut_down(self) -> None:
+    def shut_down(self, seconds: float = 1.5) -> None:
         """SIGTERM."""
         if self.serving is not None and self.service is not None:
             self.say("is asked to stop")
             self.is_told_to_stop = True
-            self.serving.soon(self.service.stop, 1.5)
+            self.serving.soon(self.service.stop, seconds)
 
     def consensus_exits(self, status: int) -> None:
         """os._exit in the consensus process."""

@@ -141,6 +141,7 @@ class Network:
         self.came = self.moved  # like `moved`, but called when part of a write arrives
         self.counts: dict[str, int] = {}
         self.ports = 40_000
+        self.unanswered = 0.2  # the share of dials to a closed port that get no refusal
 
     def way(self, one: str, other: str) -> Way:
         found = self.ways.get((one, other))
@@ -168,7 +169,7 @@ class Network:
             await asyncio.sleep(30.0)  # the caller times out first
             raise OSError("no answer")
         if listener is None or listener.process.is_dead:
-            if self.random.random() < 0.2:
+            if self.random.random() < self.unanswered:
                 await asyncio.sleep(30.0)
             raise ConnectionRefusedError("refused")
         self.ports += 1

@@ -6,6 +6,8 @@ import gc
 import logging
 import os
 from collections import deque
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from random import Random
 from typing import Any
@@ -34,7 +36,7 @@ from tests.simulator.network import Network, Way
 from tests.simulator.operator import Operator
 from tests.simulator.programs import WORKERS
 from tests.simulator.queues import Queues
-from tests.simulator.shape import Options, draw
+from tests.simulator.shape import Options, Shape, draw
 from tests.simulator.watchers import Watchers
 
 CLUSTER = 0xC1
@@ -82,12 +84,12 @@ class Report:
 class Simulation:
     """Machines, network, clients and faults of one seed."""
 
-    def __init__(self, seed: int, options: Options) -> None:
+    def __init__(self, seed: int, options: Options, shape: Shape | None = None) -> None:
         self.seed = seed
         self.replace_after_seconds = int(seed % 4 == 2)  # 0: silent members stay
         self.options = options
         self.world = World(seed)
-        self.shape = draw(Random(seed * 7919 + 17), options, FAULTS, KINDS)
+        self.shape = shape or draw(Random(seed * 7919 + 17), options, FAULTS, KINDS)
         self.lines: deque[tuple[float, int, str, str, tuple[Any, ...]]] = deque(
             maxlen=None if options.trace else options.lines
         )
@@ -178,38 +180,44 @@ class Simulation:
 
     # Running
 
-    def run(self) -> Report:
-        """Run the whole simulation. Raises the error that broke it."""
-        world, shape = self.world, self.shape
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Machines may run inside this block, with the checks on. All of them end with it."""
         with patches.patched(self):
             checks.NOW.append(self.checks)
             try:
-                self.found()
-                self.clients.begin(shape.clients, shape.keys, shape.think)
-                self.clients.begin_long(shape.value_bytes)
-                self.kinds.begin(is_calm=False)
-                if shape.kinds:
-                    self._leave_behind()
-                self.nemesis.begin()
-                world.run(max(shape.fault_seconds, world.now + FAULT_SECONDS_MIN))
-                self.nemesis.heal()
-                self._recover()
-                self.kinds.end()
-                if shape.planned:
-                    self._plan(shape.planned)
-                    self._recover()
-                elif shape.kinds:
-                    self.kinds.begin(is_calm=True)
-                    world.run(world.now + CALM_SECONDS)
-                self.kinds.end()
-                self._finish()
-                if (self.options.diverges or self.seed % 4 == 1) and shape.digests != "off":
-                    self.diverging.play()
+                yield
             finally:
                 checks.NOW.pop()
-                world.harness.die()
+                self.world.harness.die()
                 for machine in self.machines.values():
                     machine.discard()
+
+    def run(self) -> Report:
+        """Run the whole simulation. Raises the error that broke it."""
+        world, shape = self.world, self.shape
+        with self.running():
+            self.found()
+            self.clients.begin(shape.clients, shape.keys, shape.think)
+            self.clients.begin_long(shape.value_bytes)
+            self.kinds.begin(is_calm=False)
+            if shape.kinds:
+                self._leave_behind()
+            self.nemesis.begin()
+            world.run(max(shape.fault_seconds, world.now + FAULT_SECONDS_MIN))
+            self.nemesis.heal()
+            self._recover()
+            self.kinds.end()
+            if shape.planned:
+                self._plan(shape.planned)
+                self._recover()
+            elif shape.kinds:
+                self.kinds.begin(is_calm=True)
+                world.run(world.now + CALM_SECONDS)
+            self.kinds.end()
+            self._finish()
+            if (self.options.diverges or self.seed % 4 == 1) and shape.digests != "off":
+                self.diverging.play()
         return self.report()
 
     def _leave_behind(self) -> None:

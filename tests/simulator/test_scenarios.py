@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from pyraft_fast.future import Future
-from tests.simulator import checks, patches
 from tests.simulator.bugs import named
 from tests.simulator.lines import Lines
 from tests.simulator.machine import Machine
@@ -29,18 +28,14 @@ class Scene:
         self.simulation.shape.overtake = 0.0
 
     def __enter__(self) -> Scene:
-        self.patches = patches.patched(self.simulation)
-        self.patches.__enter__()
-        checks.NOW.append(self.simulation.checks)
+        self._running = self.simulation.running()
+        self._running.__enter__()
         self.simulation.found()
         self.until(self.simulation.operator.is_settled)
         return self
 
     def __exit__(self, *_: object) -> None:
-        for machine in self.simulation.machines.values():
-            machine.discard()
-        checks.NOW.pop()
-        self.patches.__exit__(None, None, None)
+        self._running.__exit__(None, None, None)
 
     def until(self, done: Callable[[], bool], seconds: float = 10.0) -> None:
         world = self.simulation.world

@@ -1,0 +1,90 @@
+"""A node without a majority says so in time, and says whether the command may have happened."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyraft_fast.errors import ClusterDown, Uncertain
+from tests.simulator.cluster import Cluster, Node
+
+ANSWER_SECONDS = 2.5  # docs/guarantees.md
+LEADERLESS_SECONDS = 1.8  # Jedis gives up after 2 s
+ELECTION_SECONDS_MAX = 0.6
+TICK_SECONDS = 0.01
+ROUND_TRIP_SECONDS = 0.001  # between a client and its node
+
+
+def isolate(cluster: Cluster, role: str, fault: str) -> Node:
+    node = cluster.leader() if role == "leader" else cluster.follower()
+    cluster.client(node).call("set", "before", "1")
+    if fault == "cut":
+        cluster.cut(node)
+    else:
+        getattr(cluster, fault)(*cluster.others(node))
+    return node
+
+
+@pytest.mark.parametrize("fault", ["pause", "cut", "kill"])
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_a_node_that_loses_its_majority_answers_in_time(
+    cluster: Cluster, role: str, fault: str
+) -> None:
+    node = isolate(cluster, role, fault)
+    asked = [("set", "during", "2"), ("get", "before"), ("ping",), ("info", "raft")]
+    write, read, ping, info = (cluster.client(node).send(*words) for words in asked)
+    assert write.error.startswith(("UNCERTAIN", "CLUSTERDOWN"))
+    assert read.error.startswith("CLUSTERDOWN")
+    assert max(write.seconds, read.seconds) <= ANSWER_SECONDS
+    assert ping.result() == "PONG" and "raft_role" in info.result()
+    assert max(ping.seconds, info.seconds) <= ROUND_TRIP_SECONDS
+
+
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_a_node_without_a_leader_refuses_sooner_and_recovers(cluster: Cluster, role: str) -> None:
+    node = isolate(cluster, role, "pause")
+    cluster.run_until(lambda: node.host.leader is None, ELECTION_SECONDS_MAX + TICK_SECONDS)
+    for words in (("set", "during", "2"), ("get", "before")):
+        reply = cluster.client(node).send(*words)
+        assert reply.error.startswith("CLUSTERDOWN")
+        assert 1.0 < reply.seconds <= LEADERLESS_SECONDS  # long enough to outlast a failover
+    assert node.role == "candidate"
+    cluster.resume()
+    assert cluster.client(node).call("set", "after", "3") == "OK"
+    for each in cluster.nodes:
+        assert cluster.client(each).call("mget", "before", "during", "after") == ["1", None, "3"]
+
+
+def test_each_command_of_a_pipeline_is_answered_in_time(cluster: Cluster) -> None:
+    client = cluster.client(isolate(cluster, "leader", "cut"))
+    replies = [client.send(word, "n") for word in ("get", "incr", "get", "incr", "incr", "get")]
+    assert all(reply.error for reply in replies)
+    assert max(reply.seconds for reply in replies) <= ANSWER_SECONDS
+
+
+@pytest.mark.parametrize("word, error", [("incr", Uncertain), ("get", ClusterDown)])
+def test_a_call_of_the_program_is_answered_in_time(
+    cluster: Cluster, word: str, error: type[Exception]
+) -> None:
+    leader = isolate(cluster, "leader", "cut")
+    began = cluster.now
+    with pytest.raises(error):
+        cluster.request(leader, word, "n")
+    assert cluster.now - began <= ANSWER_SECONDS
+
+
+def test_a_write_is_answered_in_time_while_all_disks_hang(cluster: Cluster) -> None:
+    for node in cluster.nodes:
+        node.disk_delay = (4.0, 4.0)
+    reply = cluster.client().send("incr", "n")
+    assert reply.error.startswith("UNCERTAIN")
+    assert reply.seconds <= ANSWER_SECONDS
+
+
+def test_a_write_is_answered_in_time_while_consensus_is_paused(cluster: Cluster) -> None:
+    node = cluster.follower()
+    cluster.pause(node, which="consensus")
+    reply = cluster.client(node).send("incr", "n")
+    assert reply.error.startswith("UNCERTAIN")
+    assert reply.seconds <= ANSWER_SECONDS
+    cluster.resume()
+    cluster.run_until(lambda: cluster.client().call("get", "n") == "1")
