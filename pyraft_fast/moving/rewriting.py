@@ -9,7 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from pyraft_fast._rdb import crc64
+from pyraft_fast.limits import SLOTS
+from pyraft_fast.rdb.payload import CHECK_BYTES, FOOTER_BYTES
 from pyraft_fast.rdb.streams import NOBODY
+from pyraft_fast.worker.words import raw, text
 
 Commands = list[list[str]]
 SET_CONDITIONS: Final = frozenset({"IFEQ", "IFNE", "IFDEQ", "IFDNE"})
@@ -75,10 +79,43 @@ def _xnack(words: list[str]) -> Commands:
     return [claim if options == {"FAIL"} else words]
 
 
+def _restore(words: list[str]) -> Commands:
+    """Redis 8 leaves out the checksum of the collections that arrive with a slot."""
+    payload = raw(words[3])
+    body, check = payload[:-CHECK_BYTES], payload[-CHECK_BYTES:]
+    if any(check):
+        return [words]
+    return [[*words[:3], text(body + crc64(body).to_bytes(CHECK_BYTES, "little")), *words[4:]]]
+
+
+def _function(words: list[str]) -> Commands:
+    """A slot brings its old owner's libraries along, even if there are none."""
+    if words[1].upper() != "RESTORE" or len(raw(words[2])) > FOOTER_BYTES:
+        return [words]
+    return [["function", "flush"]] if words[-1].upper() == "FLUSH" else []
+
+
+def emptied_slots(words: list[str]) -> set[int] | None:
+    """Return the slots whose keys a command removes, or None for any other command."""
+    name = words[0].lower()
+    if name == "cluster" and words[1].lower() == "flushslot":
+        return {int(words[2])}
+    if name not in ("trimslots", "sflush"):
+        return None
+    listed = words[3:] if name == "trimslots" else words[1:]  # TRIMSLOTS RANGES count first last
+    ends = [min(int(word), SLOTS) for word in listed if word.upper() not in ("SYNC", "ASYNC")]
+    ranges = zip(ends[::2], ends[1::2], strict=True)
+    return {slot for first, last in ranges for slot in range(max(first, 0), last + 1)}
+
+
 RULES: Final[dict[str, Callable[[list[str]], Commands]]] = {
+    "cluster": lambda words: [] if words[1].upper() == "SYNCSLOTS" else [words],  # Valkey's moves
+    "function": _function,
     "hgetdel": lambda words: [["hdel", words[1], *words[4:]]],
     "hsetex": _hsetex,
     "msetex": _msetex,
+    "restore": _restore,
+    "restore-asking": lambda words: _restore(["restore", *words[1:]]),
     "set": _set,
     "xadd": _xadd_or_xtrim,
     "xcfgset": lambda words: [],  # concerns only IDMP

@@ -9,6 +9,7 @@ Redis Cluster lists only its own keys, and answers MOVED or ASK for the others.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
@@ -16,12 +17,13 @@ from pyraft_fast.errors import CommandError, ReplyError
 from pyraft_fast.limits import MIB
 from pyraft_fast.moving.deadlines import GONE, Deadlines
 from pyraft_fast.moving.source import Source
-from pyraft_fast.moving.target import SCAN_COUNT, STAGING_SUFFIX, Target
-from pyraft_fast.rdb.payload import CHECK_BYTES, FOOTER_BYTES, seal
+from pyraft_fast.moving.target import FUNCTIONS, SCAN_COUNT, STAGING_SUFFIX, Target
+from pyraft_fast.rdb.payload import CHECK_BYTES, FOOTER_BYTES, restore_libraries, seal
 
 ASKED_MAX: Final = 500  # keys per pipeline
 ASKED_BYTES: Final = 4 * MIB  # the target size of a pipeline's replies
 RESENT_BYTES_MAX: Final = 4096  # larger values are not sent again just for a new deadline
+LIBRARY_NAME: Final = re.compile(rb"""#!.*?\sname=["']?(\w+)""", re.IGNORECASE)
 
 
 class Count(NamedTuple):
@@ -73,6 +75,7 @@ class Copier:
         self._seen: dict[int, Seen] = {}  # by database
         self._selected = 0
         self._functions = b""
+        self._libraries: set[str] = set()  # their names
         self._asked = ASKED_MAX // 10
         self._sent = 0
 
@@ -190,12 +193,30 @@ class Copier:
         self._asked = max(1, min(ASKED_MAX, 2 * self._asked, fits))
 
     def _copy_functions(self) -> None:
-        """Copy the function libraries, if the source has any (Redis 7 and later)."""
+        """Copy the function libraries (Redis 7 and later), and remove those that have gone."""
         (payload,) = self._source.ask_all([["FUNCTION", "DUMP"]])
-        if isinstance(payload, bytes) and len(payload) > FOOTER_BYTES:
-            if payload != self._functions:
-                self._target.put_functions(seal([payload[:-FOOTER_BYTES]]))  # as version 10
-            self._functions = payload
+        if not isinstance(payload, bytes) or payload == self._functions:
+            return
+        self._functions = payload
+        body = payload[:-FOOTER_BYTES]
+        sealed = seal([body])  # as version 10
+        try:
+            names = _library_names(sealed) if body else set()
+        except CommandError as error:
+            self._target.refuse(0, FUNCTIONS, str(error))
+            return
+        # Deletions come first, since a function may have moved to another library.
+        for name in sorted(self._libraries - names):
+            self._target.remove_library(name)
+        self._libraries = names
+        if body:
+            self._target.put_functions(sealed)
+
+
+def _library_names(payload: bytes) -> set[str]:
+    """The names of the libraries in a reply of FUNCTION DUMP. Raises CommandError."""
+    found = (LIBRARY_NAME.match(code) for code in restore_libraries(payload))
+    return {match[1].decode() for match in found if match}
 
 
 def _is_elsewhere(answer: Any) -> bool:

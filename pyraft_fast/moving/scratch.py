@@ -11,9 +11,10 @@ import time
 from collections.abc import Iterator
 from typing import Final
 
+from pyraft_fast._routing import slot_of
 from pyraft_fast.errors import RaftException
 from pyraft_fast.limits import DATABASES_MAX
-from pyraft_fast.moving.rewriting import rewrite
+from pyraft_fast.moving.rewriting import emptied_slots, rewrite
 from pyraft_fast.rdb.files import Entry, Key, Library
 from pyraft_fast.rdb.values import STRING
 from pyraft_fast.worker.commands.dumping import CODES, rdb_entries
@@ -25,7 +26,9 @@ from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.types import TreeNode
 
 KEY_SECOND: Final = frozenset({"bitop", "xgroup"})  # the key follows a subcommand
-KEYLESS: Final = frozenset({"eval", "evalsha", "function", "script", "swapdb"})
+KEYLESS: Final = frozenset(
+    {"cluster", "eval", "evalsha", "function", "script", "sflush", "swapdb", "trimslots"}
+)
 TIMED: Final = frozenset({"xclaim", "xgroup"})  # these record when a consumer was active
 
 
@@ -65,10 +68,18 @@ class Scratch:
             self.database = self.store.databases.find(words[-1])
             return
         try:
+            if (slots := emptied_slots(words)) is not None:
+                self._empty(slots)
+                return
             for command in rewrite(words):
                 self._execute(command)
         except (RaftException, IndexError, ValueError) as error:
             self._fail(words, f"{name.upper():.40} in the AOF could not be replayed: {error}")
+
+    def _empty(self, slots: set[int]) -> None:
+        for store in self.store.databases.selectable():
+            for key in [key for key in store.data if slot_of(key) in slots]:
+                store.delete(key)
 
     def _execute(self, words: list[str]) -> None:
         name = words[0].lower()

@@ -158,6 +158,14 @@ class Target:
         except CommandError as error:
             self.refuse(0, FUNCTIONS, str(error))
 
+    def remove_library(self, name: str) -> None:
+        """Delete a function library, if the cluster has it."""
+        try:
+            self.client(0).command("FUNCTION", "DELETE", name)
+        except CommandError as error:
+            if "Library not found" not in str(error):
+                self.refuse(0, FUNCTIONS, str(error))
+
     def _put_in_pieces(self, database: int, key: str, end_ms: int, value: Value) -> None:
         """Build a value under a staging key and rename it, so that readers never see half of it."""
         self.flush()

@@ -31,7 +31,9 @@ def lock_folder(
 ) -> int:
     """Lock a node's files and return the descriptor that holds the lock.
 
-    With `traceless`, the folder is left unchanged, and -1 is returned if it has no lock file.
+    With `traceless`, the folder is left unchanged, and -1 is returned if it has no lock file. The
+    lock is then a shared one, which also keeps nodes out: on NFS, an exclusive lock needs a file
+    that is open for writing.
     Raises StartError with the folder, the holder's pid if known, and `advice`.
     """
     path = os.path.join(folder, lock_name(nid))
@@ -46,7 +48,7 @@ def lock_folder(
     deadline = time.monotonic() + seconds
     while True:
         try:
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(fd, (fcntl.LOCK_SH if traceless else fcntl.LOCK_EX) | fcntl.LOCK_NB)
             break
         except OSError as error:
             if error.errno not in (errno.EWOULDBLOCK, errno.EACCES):

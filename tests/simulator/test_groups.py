@@ -124,14 +124,20 @@ def test_a_hung_leader_of_the_target_costs_one_election(monkeypatch):
     play(monkeypatch, scene)
 
 
+def sees_all_nodes_up(router):
+    reports = router.topology.reports.values()
+    return [len(one.members) for one in reports if one.is_serving and not one.down] == [3, 3]
+
+
 def test_every_node_names_the_new_owner_before_the_source_lets_go(monkeypatch):
     async def scene(pair, first, second):
         node = pair.groups[1].state.directory.groups[1].members[0].id
-        await asyncio.sleep(1)  # for the reports to show that all nodes are up
+        routers = [one.service.shard.rows.router for one in pair.machines()]
+        while not all(map(sees_all_nodes_up, routers)):  # only those that are up are told
+            await asyncio.sleep(0.01)
         await pair.send(first, ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node])
         while pair.groups[0].state.owned.flags[3300]:
             await asyncio.sleep(0.0001)
-        routers = [one.service.shard.rows.router for one in pair.machines()]
         assert [router.topology.owners[3300] for router in routers] == [1] * 6
 
     play(monkeypatch, scene)
