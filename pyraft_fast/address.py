@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import ipaddress
+import re
 import socket
 import struct
 from collections.abc import Mapping
@@ -20,6 +22,13 @@ TEMP_PREFIX = "__TEMP_"  # pyraft's name for a listed member whose id is not kno
 ROUTES: Final = "/proc/net/route"
 ASK_ADDRESS: Final = 0x8915  # SIOCGIFADDR of Linux
 PORT_TRIES_MAX: Final = 100
+BINDS_MAX: Final = 16  # as in Redis
+ANYWHERE: Final = frozenset({"0.0.0.0", "::"})  # valid for binding, but not as an address
+OPTIONAL: Final = "-"  # before an address to bind that this machine may not have
+REDIS_PORT: Final = 6379
+# A password may contain commas, spaces and even an @, so it ends at the last @ before the next URL.
+CREDENTIALS: Final = re.compile(r"(?<=://)(?:(?!://).)*@", re.DOTALL)
+URL: Final = re.compile(r"(?:rediss?|valkeys?|tcp|https?)://([^/?]*)(?:/\d*)?(?:\?.*)?$", re.I)
 
 
 class Address(NamedTuple):
@@ -49,6 +58,8 @@ def parse_address(text: str, default_host: str | None = None) -> Address:
     """
     if not isinstance(text, str):
         raise ConfigError(f"address {text!r} must be a str: HOST:PORT")
+    if may_hold_password(text):
+        raise ConfigError("an address is not HOST:PORT (not shown, since it may hold a password)")
     host, colon, digits = text.strip().rpartition(":")
     if not colon or not digits.isascii() or not digits.isdigit():
         raise ConfigError(f"address {text!r} is not HOST:PORT")
@@ -64,6 +75,70 @@ def parse_address(text: str, default_host: str | None = None) -> Address:
     return Address(host, port)
 
 
+def may_hold_password(text: str) -> bool:
+    """Whether `text` looks like a URL or a part of one. Messages must not quote such a text."""
+    return "://" in text or "@" in text
+
+
+def without_url(text: str) -> str:
+    """Replace a URL at the end of `text`, such as redis://user:password@host/0, with HOST:PORT."""
+    text = CREDENTIALS.sub("", text.strip())
+    url = URL.search(text)
+    if url is None:
+        return text
+    place = url[1]
+    if url[0].lower().startswith(("redis", "valkey")) and re.fullmatch(r"[^:]+|\[.*\]", place):
+        place += f":{REDIS_PORT}"
+    return text[: url.start()] + place if re.fullmatch(r".*:\d{1,5}", place) else text
+
+
+def split_list(text: str) -> list[str]:
+    """Split a list at commas, semicolons and white space, and reduce URLs to HOST:PORT.
+
+    Raises ConfigError if it is empty, which usually comes from a variable that was not set.
+    """
+    entries = re.findall(r"""[^\s,;"']+""", CREDENTIALS.sub("", text))
+    if not entries:
+        raise ConfigError("the list of addresses is empty")
+    return [without_url(entry) for entry in entries]
+
+
+def parse_binds(text: str) -> list[str]:
+    """Parse the hosts to listen on, also in Redis' notation: `127.0.0.1 -::1`, `* -::*`.
+
+    Optional ones keep their `OPTIONAL` mark. Raises ConfigError.
+    """
+    if may_hold_password(text):
+        raise ConfigError("give only the hosts to listen on, not a URL")
+    found: dict[str, str] = {}
+    for entry in split_list(text):
+        mark = OPTIONAL if entry.startswith(OPTIONAL) else ""
+        host = re.sub(r"^\[(.*)\]$", r"\1", entry.removeprefix(OPTIONAL))
+        host = {"*": "0.0.0.0", "::*": "::"}.get(host, host)
+        if not re.fullmatch(r"\w[\w.-]*", host):
+            try:
+                host = str(ipaddress.IPv6Address(host))
+            except ValueError:
+                raise ConfigError(
+                    f"{entry!r:.100} is not an IP address or a host name; the port belongs in -a"
+                ) from None
+        found.setdefault(host, mark + host)
+    if len(found) > BINDS_MAX:
+        raise ConfigError(f"a node listens on at most {BINDS_MAX} addresses")
+    everywhere = {host: "::" if ":" in host else "0.0.0.0" for host in found.keys() - ANYWHERE}
+    # A port cannot be bound both on one address and on all of them.
+    return [marked for host, marked in found.items() if everywhere.get(host) not in found]
+
+
+def main_host(binds: list[str], advertised: str) -> str:
+    """Choose the one of `binds` at which other nodes arrive when they dial `advertised`."""
+    hosts = [one.removeprefix(OPTIONAL) for one in sorted(binds, key=lambda one: one[0] == "-")]
+    for wanted in (advertised, "::" if ":" in advertised else "0.0.0.0"):
+        if wanted in hosts:
+            return wanted
+    return min(hosts, key=lambda host: is_loopback(host) != is_loopback(advertised))
+
+
 class GuessedAddress(str):
     """A "host:port" address whose host we filled in, because only the port was given."""
 
@@ -73,6 +148,8 @@ def read_address(text: str) -> str:
 
     Port 0 stands for any free one, for tests.
     """
+    if isinstance(text, str) and "://" in text:
+        text = without_url(text)
     if isinstance(text, str) and text.strip().endswith(":0"):
         stem = text.strip().removesuffix("0")
         text = f"{stem}{_reserve_ports(parse_address(f'{stem}1').host)}"
@@ -171,6 +248,8 @@ def check_nid(nid: str) -> str:
     """Return `nid`, or raise ConfigError if it cannot be printed or used in a file name."""
     if not isinstance(nid, str):
         raise ConfigError(f"node id {nid!r} must be a str")
+    if "://" in nid:
+        raise ConfigError("a node id cannot be a URL; the address belongs in -a")
     if not nid or len(nid.encode("utf-8", "surrogateescape")) > NID_BYTES_MAX:
         raise ConfigError(f"node id {nid!r} must have 1 to {NID_BYTES_MAX} bytes")
     if not nid.isprintable() or "/" in nid or "," in nid or " " in nid:
@@ -181,7 +260,7 @@ def check_nid(nid: str) -> str:
 
 
 def parse_ensemble(text: str | None) -> dict[str, str]:
-    """Parse `-e`, a comma-separated list of `NID/HOST:PORT` or `HOST:PORT`, into {nid: address}.
+    """Parse `-e`, a list of `NID/HOST:PORT` or `HOST:PORT`, into {nid: address}.
 
     As in pyraft, an entry without an id is filed under `__TEMP_host:port__` until its node
     identifies itself. Raises ConfigError for an empty list, a bad entry or a duplicate id.
@@ -189,16 +268,17 @@ def parse_ensemble(text: str | None) -> dict[str, str]:
     ensemble: dict[str, str] = {}
     if text is None:
         return ensemble
-    for entry in text.split(","):
-        nid, slash, where = entry.strip().rpartition("/")
+    for entry in split_list(text):
+        nid, slash, where = ("", "", entry) if "://" in entry else entry.rpartition("/")
+        if not slash and not may_hold_password(entry):
+            nid, slash, where = entry.rpartition("=")  # as in etcd
         address = str(parse_address(where))
         if slash:
             check_nid(nid)
         else:
             nid = f"{TEMP_PREFIX}{address}__"
-        if nid in ensemble:
-            raise ConfigError(f"{entry.strip()!r} is in the member list twice")
-        ensemble[nid] = address
+        if ensemble.setdefault(nid, address) != address:
+            raise ConfigError(f"node {nid!r} is in the member list twice")
     return ensemble
 
 

@@ -62,7 +62,7 @@ SYNONYMS = {
 
 def run_node(argv: Sequence[str]) -> int:
     """Start a node from its flags and wait until it has stopped."""
-    from pyraft_fast.flags import LOCAL_ADDRESS, REDIS_FLAGS, Parser
+    from pyraft_fast.flags import LOCAL_ADDRESS, REDIS_FLAGS, Parser, join_lists
     from pyraft_fast.raft import node_of, parse_default_args
 
     parser = Parser(
@@ -75,7 +75,8 @@ def run_node(argv: Sequence[str]) -> int:
     )
     # A member of a cluster must say where it is. A later -a overrides the default.
     is_member = any(word.startswith("-e") for word in argv)
-    args = parse_default_args(parser, argv if is_member else ["-a", LOCAL_ADDRESS, *argv])
+    words = join_lists(argv)
+    args = parse_default_args(parser, words if is_member else ["-a", LOCAL_ADDRESS, *words])
     if args.raft_group_count > 1 and args.raft_group_number is None:
         from pyraft_fast.sharding.launcher import launch
 
@@ -208,8 +209,11 @@ COMMANDS = {
 
 def _no_command(word: str) -> ConfigError:
     """The error for a first argument that is neither a command nor a flag."""
+    from pyraft_fast.address import may_hold_password
     from pyraft_fast.flags import LOCAL_ADDRESS, suggestion
 
+    if may_hold_password(word):
+        return ConfigError("an address is not a command; try `pyraft-fast status ADDRESS`")
     if word.endswith(".py"):
         hint = f"; to run a cluster of this program, use `pyraft-fast dev {word}`"
     elif word.endswith(".conf"):

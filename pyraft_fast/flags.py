@@ -13,6 +13,7 @@ from pyraft_fast.settings import SETTINGS
 
 LOCAL_ADDRESS: Final = "127.0.0.1:5010"  # for commands that are given none
 FLAG: Final = re.compile(r"--[a-zA-Z-]{1,40}|-[a-zA-Z]|-log[a-z]*")
+LISTS: Final = ("-e", "--bind", "--group-seeds")
 _PORT: Final = "give the address with -a, as in -a 127.0.0.1:6379"
 _JOIN: Final = "nodes elect their leader; join a cluster with -e HOST:PORT"
 _LOG: Final = "every write is saved in the folder of --dir, so leave it out"
@@ -39,6 +40,18 @@ def suggestion(word: str, known: Iterable[str]) -> str:
     longer = [one for one in bare if len(wanted) > 2 and one.startswith(wanted)]
     found = longer or difflib.get_close_matches(wanted, bare, 1, 0.7)
     return f"; did you mean {bare[found[0]]}?" if found else ""
+
+
+def join_lists(argv: Iterable[str]) -> list[str]:
+    """Make one argument of a list that was typed with spaces, as in `--bind 127.0.0.1 -::1`."""
+    words: list[str] = []
+    for word in argv:
+        flag, is_joined, _ = words[-1].partition("=") if words else ("", "", "")
+        if flag in LISTS and not re.match(r"-[a-zA-Z-]", word):
+            words[-1] += f",{word}" if is_joined else f"={word}"
+        else:
+            words.append(word)
+    return words
 
 
 class Parser(argparse.ArgumentParser):

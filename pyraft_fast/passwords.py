@@ -44,9 +44,9 @@ def read_bytes(file: str, bytes_max: int) -> bytes:
     return data
 
 
-def read_text(file: str) -> str:
+def read_text(file: str, bytes_max: int = FILE_BYTES_MAX) -> str:
     """Read a short file in UTF-8, UTF-16 or UTF-32. Other bytes are kept, as in `sys.argv`."""
-    data = read_bytes(file, FILE_BYTES_MAX)
+    data = read_bytes(file, bytes_max)
     encoding = _encoding_of(data)
     try:
         return data.decode(encoding, "surrogateescape" if encoding == "utf-8" else "strict")

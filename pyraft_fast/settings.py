@@ -18,10 +18,14 @@ from pyraft_fast import common
 from pyraft_fast.address import (
     check_nid,
     listed_members,
+    main_host,
     other_members,
     parse_address,
+    parse_binds,
     parse_ensemble,
     read_address,
+    split_list,
+    without_url,
 )
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.limits import (
@@ -43,6 +47,7 @@ COMMANDS_MAX: Final = 2**63 - 1
 EVENTS: Final = "g$lshzxetd"  # the classes of keyspace notifications that A stands for
 UNITS: Final = {
     "b": 1, "k": 1000, "kb": 1 << 10, "m": 10**6, "mb": 1 << 20, "g": 10**9, "gb": 1 << 30,
+    "ki": 1 << 10, "kib": 1 << 10, "mi": 1 << 20, "mib": 1 << 20, "gi": 1 << 30, "gib": 1 << 30,
 }  # fmt: skip
 BYTES_MAX: Final = 2**63 - 1
 NO_EVICTION: Final = "noeviction"
@@ -73,11 +78,11 @@ def number(least: int, most: int, unit: str) -> Callable[[object], int]:
 
 
 def memory(value: object) -> int:
-    """Read an amount of memory, such as 1000 or 64mb. The error message is that of Redis."""
+    """Read an amount of memory, such as 1000, 64mb or 2Gi. The error message is that of Redis."""
     if type(value) is int and 0 <= value <= BYTES_MAX:
         return value
     text = value if isinstance(value, str) else ""
-    digits = text.rstrip("bkmgBKMG")
+    digits = text.rstrip("bkmgiBKMGI")
     unit = UNITS.get(text[len(digits) :].lower() or "b")
     if unit is None or not digits.isascii() or not digits.isdigit() or len(digits) > 19:
         raise ConfigError("argument must be a memory value")
@@ -145,12 +150,17 @@ def _election_range(value: object) -> tuple[int, int]:
 
 def _own_address(value: object) -> str:
     """Read an address to listen on. The host defaults to the loopback address."""
-    return str(parse_address(_text(value), "127.0.0.1"))
+    return str(parse_address(without_url(_text(value)), "127.0.0.1"))
 
 
 def _addresses(value: object) -> str:
-    """Read addresses that are separated by commas."""
-    return ",".join(str(parse_address(one.strip())) for one in _text(value).split(","))
+    """Read a list of addresses, and write it with commas."""
+    return ",".join(str(parse_address(one)) for one in split_list(_text(value)))
+
+
+def _binds(value: object) -> str:
+    """Read the hosts to listen on, and write them as Redis does. "" is the advertised one."""
+    return " ".join(parse_binds(text)) if (text := _text(value)) else ""
 
 
 def _text(value: object) -> str:
@@ -164,7 +174,12 @@ def _folder(value: object) -> str:
     name = _text(os.fspath(value) if isinstance(value, os.PathLike) else value)
     if not name:
         raise ConfigError("the name of the node's folder is empty")
-    return name
+    return _in_home(name)
+
+
+def _in_home(name: str) -> str:
+    """Expand `~`, which a shell leaves alone in `--dir=~/data`, unless that path exists."""
+    return name if os.path.exists(name) else os.path.expanduser(name)
 
 
 def _file(value: object) -> str:
@@ -172,7 +187,7 @@ def _file(value: object) -> str:
     name = _text(os.fspath(value) if isinstance(value, os.PathLike) else value)
     if not name:
         raise ConfigError("the name of the file is empty")
-    return _absolute(name)
+    return _absolute(_in_home(name))
 
 
 def _yes_no(value: object) -> bool:
@@ -277,7 +292,11 @@ class Settings:
     bind: Annotated[
         str | None,
         Setting(
-            "--bind", "HOST", "address to listen on, if it is not the advertised one", _text, "bind"
+            "--bind",
+            "HOSTS",
+            "addresses to listen on, if not the advertised one; -::1 means ::1 if it exists",
+            _binds,
+            "bind",
         ),
     ] = None
     reads: Annotated[
@@ -798,14 +817,19 @@ class Settings:
 
     @property
     def bind_host(self) -> str:
-        """The address that both ports listen on."""
-        return self.bind or parse_address(self.addr).host
+        """The address that all ports listen on. The ports for clients may have more."""
+        return main_host(self.binds, parse_address(self.addr).host)
+
+    @property
+    def binds(self) -> list[str]:
+        """The addresses that clients can connect to; see `parse_binds`."""
+        return (self.bind or parse_address(self.addr).host).split()
 
     def shown(self) -> dict[str, str]:
         """Return names and values as CONFIG GET shows them."""
         named = {one.config: one.show(getattr(self, name)) for name, one in SETTINGS.items()}
         del named[""]
-        return {**named, "bind": self.bind_host, "port": str(self.port)}
+        return {**named, "bind": " ".join(self.binds), "port": str(self.port)}
 
     def for_consensus(self) -> dict[str, Any]:
         """Return everything except the clients' password, for msgpack; see `from_serving`."""

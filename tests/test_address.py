@@ -157,3 +157,43 @@ def test_node_id_bounds() -> None:
     for nid in ("", "a b", "a/b", "a,b", "a\n", "x" * 129):
         with pytest.raises(ConfigError):
             check_nid(nid)
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        "1/a:5,[::1]:6379,", " 1/a:5 [::1]:6379\r\n", "1/a:5; [::1]:6379", '"1/a:5,,[::1]:6379"',
+        "1=http://a:5,redis://[::1]", "1/redis://a:5/0,rediss://[::1]:6379?ssl_ca_certs=/ca.crt",
+        "1/redis://:se, s@me/@a:5,valkey://user:sesame@[::1]:6379/", "1/a:5,1/a:5,[::1]:6379",
+    ],
+)  # fmt: skip
+def test_member_lists_are_read_as_people_type_them(typed: str) -> None:
+    assert listed_members(parse_ensemble(typed)) == [("1", "a:5"), ("", "[::1]:6379")]
+
+
+@pytest.mark.parametrize(
+    "typed",
+    ["redis://:sesame", "redis://:sesame@a:x", "user:sesame@a:5", "ftp://:sesame@a:5", "sesame@a"],
+)
+def test_no_error_shows_a_password(typed: str) -> None:
+    for read in (parse_ensemble, address.read_address, address.parse_binds, parse_address):
+        with pytest.raises(ConfigError) as refused:
+            read(typed)
+        assert "sesame" not in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("typed", "advertised", "hosts", "main"),
+    [
+        ("127.0.0.1 -::1", "127.0.0.1", "127.0.0.1 -::1", "127.0.0.1"),
+        ("* 127.0.0.1 -::*", "10.0.0.1", "0.0.0.0 -::", "0.0.0.0"),
+        ("0.0.0.0, [::]", "fd00::1", "0.0.0.0 ::", "::"),
+        ("localhost,10.0.0.1,", "node-1", "localhost 10.0.0.1", "10.0.0.1"),
+        ("10.0.0.1 0:0::1 ::1", "localhost", "10.0.0.1 ::1", "::1"),
+    ],
+)
+def test_other_nodes_arrive_at_the_bound_address_that_fits_the_advertised_one(
+    typed: str, advertised: str, hosts: str, main: str
+) -> None:
+    binds = address.parse_binds(typed)
+    assert (binds, address.main_host(binds, advertised)) == (hosts.split(), main)

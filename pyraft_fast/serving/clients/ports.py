@@ -6,6 +6,7 @@ import asyncio
 import logging
 import socket
 import ssl
+from collections.abc import Sequence
 from typing import Final
 
 from pyraft_fast.errors import broken
@@ -29,8 +30,8 @@ SAY_SECONDS: Final = 10.0  # between warnings about failed handshakes
 class Ports:
     """Starts accepting clients at once. Loop thread only.
 
-    `listener` is bound to the node's address, and `secured` to a separate TLS port, if any. Raises
-    ConfigError if the certificates cannot be used.
+    `listener` is bound to the node's address, and `others` to more addresses or a separate TLS
+    port. Raises ConfigError if the certificates cannot be used.
     """
 
     def __init__(
@@ -39,7 +40,7 @@ class Ports:
         front: Front,
         settings: Settings,
         listener: socket.socket,
-        secured: socket.socket | None,
+        others: Sequence[socket.socket],
     ) -> None:
         self._loop = loop
         self._front = front
@@ -58,8 +59,9 @@ class Ports:
             self._lobby = Lobby(loop, HANDSHAKES_MAX, HANDSHAKE_SECONDS_MAX)
         is_plain = settings.tls_port != settings.port
         self._ports = [ClientPort(loop, listener, self._plain if is_plain else self._secured)]
-        if secured is not None:
-            self._ports.append(ClientPort(loop, secured, self._secured))
+        for other in others:
+            is_plain = other.getsockname()[1] != settings.tls_port
+            self._ports.append(ClientPort(loop, other, self._plain if is_plain else self._secured))
 
     def _plain(self) -> Connection:
         return Connection(self._front)

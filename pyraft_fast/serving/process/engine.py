@@ -279,25 +279,15 @@ class Engine:
         refuse_diverged(settings.folder, settings.nid)
         for line in check_files(settings) + startup.doubts(settings):
             self._host.log_warn(line)
-        bind, port = settings.bind_host, settings.port
-        self._listeners = [startup.listen(bind, port, startup.CLIENT_BACKLOG, "for clients")]
+        self._listeners.extend(startup.listen_for_node(settings))  # each as soon as it is open
         self.where = Address(*self._listeners[0].getsockname()[:2])
         self.port = self.where.port
-        peer_port = port + 1 if port else 0  # port 0: any two free ports, for tests
-        self._listeners.append(
-            startup.listen(bind, peer_port, startup.PEER_BACKLOG, "for other nodes")
-        )
-        if settings.tls_port and settings.tls_port != port:
-            self._listeners.append(
-                startup.listen(bind, settings.tls_port, startup.CLIENT_BACKLOG, "for TLS")
-            )
         for line in exposure(settings):
             self._host.log_warn(line)
 
     def _start_thread(self) -> None:
         loop = new_loop()
-        client_listener, peer_listener = self._listeners[:2]
-        secured = self._listeners[2] if len(self._listeners) > 2 else None
+        client_listener, peer_listener, *others = self._listeners
         self._loop = loop
         forks.watch(self)
         self._callbacks = Callbacks(self._host, self.on_event)
@@ -312,7 +302,7 @@ class Engine:
         self._service.stopped.add_done_callback(lambda _: loop.call_soon(loop.stop))
         self._ended.clear()
         self._callbacks.start()
-        loop.call_soon(self._service.start, client_listener, secured)
+        loop.call_soon(self._service.start, client_listener, others)
         self._is_started = True
         start_thread(partial(self._run, loop, self._service), f"pyraft-serving-{self.settings.nid}")
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyraft_fast.address import is_loopback
+from pyraft_fast.address import OPTIONAL, is_loopback
 from pyraft_fast.errors import Denied
 from pyraft_fast.serving.process.startup import host_of, resolve_host
 from pyraft_fast.settings import Settings
@@ -16,7 +16,7 @@ def exposure(settings: Settings) -> list[str]:
             "--accept-unproven lets nodes connect without authentication; when all nodes have "
             "their secret or certificate, start this one without it"
         )
-    if is_loopback(settings.bind_host) or is_loopback(resolve_host(settings.bind_host)):
+    if all(_is_private(host.removeprefix(OPTIONAL)) for host in settings.binds):
         return said
     if _lets_anyone_in(settings) and not settings.protected:
         said.append(
@@ -24,12 +24,16 @@ def exposure(settings: Settings) -> list[str]:
             "can read and change all data. Set one with --requirepass, or keep other machines out "
             "with --protected"
         )
-    if not settings.has_door:
+    if not (settings.has_door or _is_private(settings.bind_host)):
         said.append(
             f"other machines can reach port {settings.port + 1}, so anyone can act as a node of "
             "this cluster: give all nodes the same --cluster-secret-file"
         )
     return said
+
+
+def _is_private(host: str) -> bool:
+    return is_loopback(host) or is_loopback(resolve_host(host))
 
 
 def _lets_anyone_in(settings: Settings) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import time
+from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -44,7 +45,7 @@ class Service:
     """A running node. Other threads may only read its attributes."""
 
     _listener: socket.socket
-    _secured: socket.socket | None
+    _others: Sequence[socket.socket]
 
     def __init__(
         self,
@@ -84,9 +85,9 @@ class Service:
         self.ports: Ports | None = None
         self._stop: Stopping | None = None
 
-    def start(self, listener: socket.socket, secured: socket.socket | None = None) -> None:
+    def start(self, listener: socket.socket, others: Sequence[socket.socket] = ()) -> None:
         """Start consensus. The listeners accept clients once the data are loaded."""
-        self._listener, self._secured = listener, secured
+        self._listener, self._others = listener, others
         for name in self.shard.rows.hidden():
             self.host.log_warn(
                 f"handler {name!r} is never called by clients: {name} is a connection command; "
@@ -117,7 +118,7 @@ class Service:
         """The data are loaded for the first time, so clients may connect."""
         self.door.begin()
         try:
-            self.ports = Ports(self.loop, self.front, self.settings, self._listener, self._secured)
+            self.ports = Ports(self.loop, self.front, self.settings, self._listener, self._others)
         except ConfigError as error:  # a file has changed since the node began to start
             self.shard.fail(str(error), 1)
         else:

@@ -5,10 +5,11 @@ from __future__ import annotations
 import errno
 import os
 import socket
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from pyraft_fast.address import is_loopback
+from pyraft_fast.address import ANYWHERE, OPTIONAL, is_loopback
 from pyraft_fast.errors import StartError, StorageError
 from pyraft_fast.settings import Settings
 from pyraft_fast.storage import names
@@ -17,7 +18,6 @@ from pyraft_fast.storage.snapshot import remove_leftovers
 
 CLIENT_BACKLOG: Final = 511
 PEER_BACKLOG: Final = 128
-ANYWHERE: Final = frozenset({"0.0.0.0", "::"})  # valid for binding, but not as an address
 NIDS_SHOWN: Final = 8
 
 
@@ -115,6 +115,11 @@ def _doubts_about_address(settings: Settings) -> list[str]:
             "else can reach this node; give an address of this machine with -a, or add "
             "--bind 0.0.0.0 to listen everywhere"
         ]
+    if is_loopback(settings.bind_host) and host[0].isdigit() and not is_loopback(host):
+        return [
+            f"other nodes are told to reach this one at {settings.addr}, but it listens only on "
+            f"{settings.bind}; add {host} to the addresses to bind"
+        ]
     return []
 
 
@@ -143,14 +148,56 @@ def _place(host: str, port: int) -> tuple[Any, ...]:
     return min(found, key=lambda info: info[0] != socket.AF_INET)
 
 
-def listen(host: str, port: int, backlog: int, purpose: str, flag: str = "-a") -> socket.socket:
-    """A non-blocking listening socket; raises StartError naming the port and what to do."""
+def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
+    """Yield the main listener for clients, the one for other nodes, and any others for clients.
+
+    Raises StartError.
+    """
+    main, port, binds = settings.bind_host, settings.port, settings.binds
+    is_alone = len(binds) == 1
+    yield listen(main, port, CLIENT_BACKLOG, "for clients", has_both_families=is_alone)
+    peer_port = port + 1 if port else 0  # port 0: any two free ports, for tests
+    yield listen(main, peer_port, PEER_BACKLOG, "for other nodes")
+    hosts = [main, *(one.removeprefix(OPTIONAL) for one in binds)]
+    taken: set[str] = set()
+    for host in hosts:
+        address = resolve_host(host) or host
+        if address in taken or (OPTIONAL + host in binds and host != main and not _is_here(host)):
+            continue  # as with `localhost 127.0.0.1`
+        taken.add(address)
+        if host != main:
+            yield listen(host, port, CLIENT_BACKLOG, "for clients", has_both_families=False)
+        if settings.tls_port and settings.tls_port != port:
+            yield listen(host, settings.tls_port, CLIENT_BACKLOG, "for TLS", "--tls-port", is_alone)
+
+
+def _is_here(host: str) -> bool:
+    """Whether this machine has the address."""
+    try:
+        family, kind, protocol, _, where = _place(host, 0)
+        with socket.socket(family, kind, protocol) as probe:
+            probe.bind(where)
+    except OSError:
+        return False
+    return True
+
+
+def listen(
+    host: str, port: int, backlog: int, purpose: str, flag: str = "-a",
+    has_both_families: bool = True,
+) -> socket.socket:  # fmt: skip
+    """A non-blocking listening socket; raises StartError naming the port and what to do.
+
+    With `has_both_families`, the host `::` takes IPv4 clients too.
+    """
     try:
         family, kind, protocol, _, where = _place(host, port)
+        listener = socket.socket(family, kind, protocol)
     except OSError as error:
         raise StartError(f"cannot listen on {host}:{port}: {error.strerror}") from None
-    listener = socket.socket(family, kind, protocol)
     try:
+        if family == socket.AF_INET6 and not has_both_families:
+            listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         listener.bind(where)
         listener.listen(backlog)
