@@ -31,7 +31,7 @@ LAW: dict[str, set[str]] = {
     "security": {"errors", "limits", "passwords", "settings"},
     "core": {"errors", "limits", "compiled", "_entry", "_quorum", "_wire"},
     "storage": {"errors", "limits", "_entry", "core"},
-    "link": {"errors", "limits", "_ring", "_slot", "_system", "_entry"},
+    "link": {"errors", "limits", "storage", "_ring", "_slot", "_system", "_entry"},
     "consensus": GROUND
     | {"compiled", "core", "storage", "link", "security"}
     | {"_entry", "_pen", "_quorum", "_ring", "_system", "_wire"},
@@ -72,7 +72,7 @@ LAW: dict[str, set[str]] = {
     "moving": GROUND  # drives clusters from outside, but for `restore`
     | {"client", "flags", "rdb", "serving", "sharding", "storage", "worker"}
     | {"_rdb", "_resp", "_routing"},
-    "console": GROUND | {"client", "flags", "moving", "sharding", "worker", "_resp"},
+    "console": GROUND | {"client", "flags", "link", "moving", "sharding", "worker", "_resp"},
     "bench": {"errors", "flags", "version", "raft"},  # drives programs from outside
     "replay": GROUND
     | {"flags", "machines", "node", "serving", "storage", "worker", "_digest", "_entry", "_resp"},

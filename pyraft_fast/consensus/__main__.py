@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 import gc
 import os
-import random
 import signal
 import sys
 from collections.abc import Coroutine
@@ -21,9 +20,9 @@ from typing import Any, Final
 
 from pyraft_fast.consensus.node import Node
 from pyraft_fast.consensus.parent import ParentPipe, watch_parent
+from pyraft_fast.consensus.system import OS, ConsensusSystem
 from pyraft_fast.link.loop import new_loop
 from pyraft_fast.link.policy import run_as_batch
-from pyraft_fast.link.ring import clear, wake
 from pyraft_fast.link.spawn import Ends, take_ends
 from pyraft_fast.settings import Settings
 from pyraft_fast.storage.lock import HeldLock
@@ -34,11 +33,14 @@ GC_THRESHOLDS: Final = (100_000, 20, 100)  # collect rarely: little here forms c
 class Process:
     """Connects the pipe, the ring and the doorbells to the node."""
 
-    def __init__(self, ends: Ends, parent_pid: int) -> None:
+    def __init__(self, ends: Ends, parent_pid: int, system: ConsensusSystem = OS) -> None:
+        self._system = system
         self._ends = ends
         self._parent_pid = parent_pid
         self._node: Node | None = None
-        self._parent = ParentPipe(self._start, self._shut_down, self._describe, ends.ring.hear)
+        self._parent = ParentPipe(
+            self._start, self._shut_down, self._describe, ends.ring.hear, system.exit
+        )
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def run(self) -> None:
@@ -59,20 +61,23 @@ class Process:
             self._parent,
             self._ends.ring,
             self._ends.slot,
-            partial(wake, self._ends.to_serving),
-            random.Random(int.from_bytes(os.urandom(16), "little")),
-            HeldLock(given.folder, given.nid, self._ends.lock_fd),
+            partial(self._system.wake, self._ends.to_serving),
+            self._system,
+            self._lock(given),
         )
         self._node = node
         self._spawn(self._serve(node))
         return node
+
+    def _lock(self, settings: Settings) -> HeldLock | None:
+        return HeldLock(settings.folder, settings.nid, self._ends.lock_fd)
 
     async def _serve(self, node: Node) -> None:
         await node.server.start(self._ends.listener)
         node.begin()
 
     def _bell(self) -> None:
-        clear(self._ends.to_consensus)
+        self._system.clear(self._ends.to_consensus)
         if self._node is not None:
             self._node.on_bell()
 
@@ -82,7 +87,7 @@ class Process:
     async def _end(self) -> None:
         if self._node is not None:
             await self._node.shut_down()
-        os._exit(0)
+        self._system.exit(0)
 
     def _describe(self) -> str:
         return "no node yet" if self._node is None else self._node.describe()

@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import random
 from typing import Final, Protocol
 
 from pyraft_fast.consensus.control import JOIN, OBSERVE, Control
@@ -66,7 +65,7 @@ async def announce(driver: Driver, control: Control, node: Announcer) -> None:
 
     Returns when this node is removed or permanently refused.
     """
-    rng = random.Random()
+    rng = driver.system.new_rng()
     is_told = False
     failures = 0
     strangers: set[str] = set()  # listed nodes of another cluster, already reported

@@ -12,14 +12,12 @@ small file. That offset is valid until the machine reboots.
 
 from __future__ import annotations
 
-import uuid
 from typing import Final, Protocol
 
-from pyraft_fast._system import now_ms, steady_ms
+from pyraft_fast.link.system import System
 from pyraft_fast.storage import names
 from pyraft_fast.storage.small import read_small, write_small
 
-BOOT_ID: Final = "/proc/sys/kernel/random/boot_id"
 MOVED_MS: Final = 100  # how far the offset may drift before the file is rewritten
 
 
@@ -32,11 +30,12 @@ class Told(Protocol):
 class ClusterClock:
     """The cluster time. `is_sure` is false while an unknown downtime may be missing from it."""
 
-    def __init__(self, told: Told, folder: str, nid: str, cluster: int) -> None:
+    def __init__(self, told: Told, folder: str, nid: str, cluster: int, system: System) -> None:
+        self._system = system
         self._told = told
         self._cluster = cluster
         self._path = names.joined(folder, names.clock_name(nid))
-        self._steady_ms = steady_ms()
+        self._steady_ms = self._system.steady_ms()
         self._now_ms = told.clock_ms  # the cluster time at `_steady_ms`
         self.follows_wall = False
         noted = self._read()
@@ -47,12 +46,12 @@ class ClusterClock:
 
     def now(self) -> int:
         """The cluster time, after catching up with any later time that peers have sent."""
-        steady = steady_ms()
+        steady = self._system.steady_ms()
         now = self._now_ms + steady - self._steady_ms
         if self._told.clock_ms > now:
             now = self._told.clock_ms
         self._steady_ms, self._now_ms = steady, now
-        return now_ms() if self.follows_wall else now
+        return self._system.wall_ms() if self.follows_wall else now
 
     def advance(self, by_ms: int) -> None:
         """Add time during which this node was down."""
@@ -63,7 +62,7 @@ class ClusterClock:
     def shift_ms(self) -> int:
         """How far this machine's wall clock is ahead of the cluster time."""
         self.now()
-        return now_ms() - self._now_ms
+        return self._system.wall_ms() - self._now_ms
 
     def settle(self) -> None:
         """Mark the time as correct, and save it for restarts until the next reboot."""
@@ -72,19 +71,12 @@ class ClusterClock:
         difference = self._now_ms - self._steady_ms
         if abs(difference - self._noted) > MOVED_MS:
             self._noted = difference
-            write_small(self._path, [self._cluster, boot_id(), difference])
+            write_small(
+                self._path, [self._cluster, self._system.boot_id(), difference], self._system.disk
+            )
 
     def _read(self) -> int | None:
-        match read_small(self._path):
-            case [self._cluster, str(boot), int(difference)] if boot == boot_id():
+        match read_small(self._path, self._system.disk):
+            case [self._cluster, str(boot), int(difference)] if boot == self._system.boot_id():
                 return difference
         return None
-
-
-def boot_id() -> str:
-    """The kernel's id for the current boot, or a random id if it cannot be read."""
-    try:
-        with open(BOOT_ID, encoding="ascii") as file:
-            return file.read().strip()
-    except OSError:
-        return uuid.uuid4().hex

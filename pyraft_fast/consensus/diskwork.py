@@ -32,12 +32,10 @@ from functools import partial
 from threading import Thread
 from typing import Final, NamedTuple, cast
 
-from pyraft_fast._pen import Pen, passes_cache
-from pyraft_fast._system import monotonic
-from pyraft_fast.consensus.helper import Helper, tell
+from pyraft_fast.consensus.helper import tell
+from pyraft_fast.consensus.system import OS, ConsensusSystem
 from pyraft_fast.consensus.wal import Wal
 from pyraft_fast.errors import StorageError
-from pyraft_fast.link.ring import clear, make_bell
 from pyraft_fast.storage.disk import FULL
 from pyraft_fast.storage.groups import State
 
@@ -134,15 +132,19 @@ class LogWriter:
         fsync: str,
         on_error: Callable[[BaseException], None],
         on_note: Callable[[str], None],
+        system: ConsensusSystem = OS,
     ) -> None:
+        self._system = system
+        self._monotonic = system.monotonic
+        self._clear = system.clear
         self._wal = wal
         self._fsync = fsync
         self._on_error = on_error
         self._on_note = on_note
         self._loop = asyncio.get_running_loop()
-        self._bell = make_bell()
-        self._pen = Pen(self._bell, blank_behind=True)  # the log is filled with zeros ahead
-        self._helper = Helper(self._helped)
+        self._bell = system.make_bell()
+        self._pen = system.make_pen(self._bell, blank_behind=True)  # zeros are written ahead
+        self._helper = system.make_helper(self._helped)
         self._loop.add_reader(self._bell, self._written)
         self._jobs: deque[Job] = deque()
         self._waiting = 0  # jobs handed over and not yet reported
@@ -299,7 +301,7 @@ class LogWriter:
 
     def _written(self) -> None:
         """Handle the pen's doorbell."""
-        clear(self._bell)
+        self._clear(self._bell)
         group = self._group
         if self._is_writing and group is not None and self._is_landed(group):
             self._loop.call_soon(self._start_next_group)
@@ -365,7 +367,7 @@ class LogWriter:
     def _report(self, group: Group) -> None:
         self._waiting -= len(group.jobs)
         if group.state is not None:
-            self._written_at = monotonic()
+            self._written_at = self._monotonic()
             if self._idle_timer is None:
                 self._watch()
         if self._wal.wants_upkeep():
@@ -384,7 +386,7 @@ class LogWriter:
         self._groups += 1
         self._is_sealed = False
         if self._dirty_since is None:
-            self._dirty_since = monotonic()
+            self._dirty_since = self._monotonic()
 
     def _count_sync(self, took_us: int) -> None:
         """Count a sync, which covers everything written so far."""
@@ -424,9 +426,9 @@ class LogWriter:
     def _sync(self) -> None:
         if self._dirty_since is None:
             return
-        started = monotonic()
+        started = self._monotonic()
         self._wal.sync()
-        self._count_sync(int((monotonic() - started) * 1e6))
+        self._count_sync(int((self._monotonic() - started) * 1e6))
 
     def _seal(self) -> None:
         """Record in the idle log that everything so far is synced."""
@@ -452,7 +454,11 @@ class LogWriter:
 
     def _is_sync_due(self) -> bool:
         since = self._dirty_since
-        return self._fsync == EVERYSEC and since is not None and monotonic() >= since + SYNC_SECONDS
+        return (
+            self._fsync == EVERYSEC
+            and since is not None
+            and self._monotonic() >= since + SYNC_SECONDS
+        )
 
     def _watch(self) -> None:
         """Schedule the sync and the seal for what was just written."""
@@ -466,7 +472,7 @@ class LogWriter:
         if self._group is None and not self._jobs:
             if self._is_sync_due():
                 self._help(NO_JOBS, self._sync)
-            elif monotonic() >= self._written_at + REST_SECONDS and self._dirty_since is None:
+            elif self._monotonic() >= self._written_at + REST_SECONDS and self._dirty_since is None:
                 self._help(NO_JOBS, self._seal)
                 return
         self._idle_timer = self._loop.call_later(REST_SECONDS, self._on_idle_timer)
@@ -475,9 +481,9 @@ class LogWriter:
         """Create and delete segments in the background, since that is far slower than a write."""
         if self._upkeep is not None and self._upkeep.is_alive():
             return
-        if monotonic() < self._upkeep_not_before:
+        if self._monotonic() < self._upkeep_not_before:
             return
-        self._upkeep = Thread(target=self._tidy, name="log upkeep", daemon=True)
+        self._upkeep = self._system.make_thread(target=self._tidy, name="log upkeep", daemon=True)
         self._upkeep.start()
 
     def _tidy(self) -> None:
@@ -489,9 +495,9 @@ class LogWriter:
 
     def _prepare_next(self) -> None:
         try:
-            self._wal.prepare_next(self._fsync == ALWAYS and passes_cache(self._fd))
+            self._wal.prepare_next(self._fsync == ALWAYS and self._system.passes_cache(self._fd))
         except StorageError as error:  # nothing is lost: the current segment still has room
-            self._upkeep_not_before = monotonic() + PREPARE_AGAIN_SECONDS
+            self._upkeep_not_before = self._monotonic() + PREPARE_AGAIN_SECONDS
             if error.errno in FULL:
                 return  # `Room` handles a full disk
             tell(self._loop, self._on_note, f"the next log segment cannot be made yet: {error}")

@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple
 
 from pyraft_fast import _entry
-from pyraft_fast._system import give_back_memory, steady_ms
+from pyraft_fast._system import give_back_memory
 from pyraft_fast._wire import Frame, decode_message, encode_frame, encode_message
 from pyraft_fast.compiled import mypyc_attr
 from pyraft_fast.consensus.clock import ClusterClock
@@ -52,6 +52,7 @@ from pyraft_fast.core.messages import Message, MessageKind, merge_acks
 from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.work import HardState, Role, SnapshotState, SoftState, Work
 from pyraft_fast.errors import ProtocolError, StorageError
+from pyraft_fast.link.system import System
 
 TICK_SECONDS: Final = TICK_MS / 1000
 TAIL_ENTRIES: Final = 1000  # entries kept although a snapshot covers them
@@ -76,6 +77,7 @@ class Parts(NamedTuple):
     folder: str
     slot: Slot
     clock: ClusterClock
+    system: System
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -90,6 +92,8 @@ class Driver:
         self.disk = parts.disk
         self.publisher = parts.publisher
         self.clock = parts.clock
+        self.system = parts.system
+        self._steady_ms = parts.system.steady_ms
         self.snapshot = parts.snapshot
         self._damaged = ""  # the snapshot's path, if it turned out to be damaged
         self._wal = parts.wal
@@ -98,11 +102,12 @@ class Driver:
         self._server = parts.server
         self._loop = asyncio.get_running_loop()
         self.sender = SnapshotSender(
-            host, self._links.send, parts.pool, self._snapshot_ended, self.snapshot_damaged
-        )
+            host, self._links.send, parts.pool, self._snapshot_ended, self.snapshot_damaged,
+            parts.system.disk,
+        )  # fmt: skip
         self.receiver = SnapshotReceiver(
             host, self._links.send, parts.pool, parts.folder, self._snapshot_received,
-            lambda: self.fetching.has,
+            lambda: self.fetching.has, parts.system.disk,
         )  # fmt: skip
         self.fetching = Fetching(self)
         self.heard: dict[str, float] = {}  # when each peer's last frame came, loop time
@@ -124,7 +129,7 @@ class Driver:
         self._notice = LeaseNotice(self.raft, self.publisher.post)
         self.transfers = Transfers(self.raft, self._links)
         self.witness = Witness(self.raft)
-        self.room = Room(self, self._wal, parts.folder, self._me.nid)
+        self.room = Room(self, self._wal, parts.folder, self._me.nid, parts.system.disk)
         self.disk.on_full = self.room.full
         self.disk.on_reported = self._send_durable
         self._timer = self._loop.call_at(self._ticks.sleep(1), self._tick)
@@ -167,7 +172,7 @@ class Driver:
 
     def _due(self) -> int:
         """Read the clocks, and return the number of ticks since the last call."""
-        self.raft.steady_ms = steady_ms()
+        self.raft.steady_ms = self._steady_ms()
         return self._ticks.due(self._loop.time())
 
     def _pass_time(self, count: int) -> None:
@@ -330,7 +335,7 @@ class Driver:
     def _turn(self) -> None:
         self.intake.take()
         self._turn_due = False
-        self.raft.steady_ms = steady_ms()  # after the inputs, so the lease covers those reads
+        self.raft.steady_ms = self._steady_ms()  # after the inputs, so the lease covers those reads
         work = self.raft.take()
         self._notice.show()  # before we send anything that invalidates the published lease
         self._send(work.send_now)

@@ -24,7 +24,7 @@ from pyraft_fast.consensus.driver import Driver
 from pyraft_fast.consensus.wal import Wal
 from pyraft_fast.errors import RaftException, StartError, StorageError
 from pyraft_fast.storage import names
-from pyraft_fast.storage.disk import OS_DISK
+from pyraft_fast.storage.disk import Disk
 from pyraft_fast.storage.lock import HeldLock
 from pyraft_fast.storage.manifest import write_manifest
 from pyraft_fast.storage.rewriting import is_in_place
@@ -50,6 +50,7 @@ class FileWatch:
         self, driver: Driver, wal: Wal, folder: str, nid: str, lock: HeldLock | None
     ) -> None:
         self._driver = driver
+        self._disk = driver.system.disk
         self._wal = wal
         self._folder = folder
         self._manifest = names.joined(folder, names.manifest_name(nid))
@@ -84,15 +85,16 @@ class FileWatch:
     def _look(self, snapshot: str) -> Findings:
         """Runs in a thread, because the file system may be slow."""
         segments = self._wal.segments
-        is_whole = all(is_in_place(OS_DISK, file) for file in segments)
+        is_whole = all(is_in_place(self._disk, file) for file in segments)
         is_rest_there = (self._lock is None or self._lock.is_in_place) and (
-            not self._recorded or _size(self._manifest) > 0
+            not self._recorded or _size(self._disk, self._manifest) > 0
         )
         if segments and is_whole and is_rest_there:
             newest = segments[-1].head
-            if newest.sequence != self._recorded and write_manifest(self._folder, newest):
+            is_new = newest.sequence != self._recorded
+            if is_new and write_manifest(self._folder, newest, self._disk):
                 self._recorded = newest.sequence
-        return Findings(is_whole, is_rest_there, _size(snapshot) if snapshot else 0)
+        return Findings(is_whole, is_rest_there, _size(self._disk, snapshot) if snapshot else 0)
 
     def _renew(self) -> None:
         """Lock the folder again, and have the next check write the manifest. Runs in a thread."""
@@ -155,8 +157,8 @@ class FileWatch:
         )
 
 
-def _size(path: str) -> int:
+def _size(disk: Disk, path: str) -> int:
     try:
-        return OS_DISK.stat(path).size_bytes
+        return disk.stat(path).size_bytes
     except FileNotFoundError:
         return -1

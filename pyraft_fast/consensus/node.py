@@ -11,11 +11,9 @@ import asyncio
 import logging
 import random
 from collections.abc import Callable, Coroutine
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, Final, Protocol
 
-from pyraft_fast._system import now_ms
 from pyraft_fast._wire import Frame
 from pyraft_fast.consensus import recovery
 from pyraft_fast.consensus.announcing import announce
@@ -46,6 +44,7 @@ from pyraft_fast.consensus.replacing import replace_silent
 from pyraft_fast.consensus.serving_side import Serving, Slot
 from pyraft_fast.consensus.snapshots import SnapshotFile
 from pyraft_fast.consensus.status import status_of
+from pyraft_fast.consensus.system import ConsensusSystem
 from pyraft_fast.consensus.ticking import TICK_MS
 from pyraft_fast.consensus.witness import number_of_start
 from pyraft_fast.core.log import RaftLog
@@ -102,14 +101,15 @@ class Node:
         ring: RingWriter,
         slot: Slot,
         wake_serving: Callable[[], None],
-        rng: random.Random,
+        system: ConsensusSystem,
         lock: HeldLock | None = None,
     ) -> None:
         self._settings = settings
         self._lock = lock
         self._watch: FileWatch | None = None
         self._parent = parent
-        self._rng = rng
+        self._system = system
+        self._rng = system.new_rng()
         self._slot = slot
         self._identity = Identity(0, settings.nid, settings.addr, 0)
         loop = asyncio.get_running_loop()
@@ -121,13 +121,13 @@ class Node:
         self._joiner: Joiner | None = None
         self._disk: LogWriter | None = None
         self._recovered: recovery.Recovered | None = None
-        self._pool = ThreadPoolExecutor(1, thread_name_prefix="snapshots")
+        self._pool = system.make_pool(1, thread_name_prefix="snapshots")
         self.door = make_door(
             settings, lambda: Who(self._identity.cluster, self._identity.nid), self.log
         )
         self._control = Control(self)
         self.server = PeerServer(self)
-        self.links = PeerLinks(self, rng)
+        self.links = PeerLinks(self, self._rng)
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_ending = False
 
@@ -138,15 +138,17 @@ class Node:
         self._spawn(self._start())
 
     async def _start(self) -> None:
-        settings = self._settings
+        settings, disk = self._settings, self._system.disk
         loop = asyncio.get_running_loop()
-        await loop.run_in_executor(None, recovery.discard_blank_log, settings)
-        found = await loop.run_in_executor(None, recovery.scan_folder, settings)
+        await loop.run_in_executor(None, recovery.discard_blank_log, settings, disk)
+        found = await loop.run_in_executor(None, recovery.scan_folder, settings, disk)
         if found.log is None:
             await self._find_cluster(found)
-            found = await loop.run_in_executor(None, recovery.scan_folder, settings)
-        start = number_of_start(now_ms(), self._rng)
-        recovered = await loop.run_in_executor(None, recovery.open_log, settings, found, start)
+            found = await loop.run_in_executor(None, recovery.scan_folder, settings, disk)
+        start = number_of_start(self._system.wall_ms(), self._rng)
+        recovered = await loop.run_in_executor(
+            None, recovery.open_log, settings, disk, found, start
+        )
         self._run(recovered)
         if self._driver is not None:
             self._watch = FileWatch(
@@ -159,13 +161,16 @@ class Node:
             await announce(self._driver, self._control, self)
 
     async def _find_cluster(self, found: recovery.Found) -> None:
-        settings = self._settings
+        settings, system = self._settings, self._system
         incarnation = self._rng.randint(1, INCARNATION_MAX)
         cluster = self._rng.getrandbits(64) | 1
         self._identity = self._identity._replace(incarnation=incarnation)
         loop = asyncio.get_running_loop()
+        found_cluster = partial(
+            recovery.found_cluster, settings, system, found, cluster, incarnation
+        )
         data = ", with the data of its backup" if settings.load else ""
-        lost = await loop.run_in_executor(None, recovery.lost_log, settings)
+        lost = await loop.run_in_executor(None, recovery.lost_log, settings, system.disk)
         if self._lock is not None and not self._lock.is_in_place:  # this process was restarted
             raise StartError(f"the files in {settings.folder} were removed while the node ran")
         if not settings.others:
@@ -176,9 +181,7 @@ class Node:
                     "a node without a vote cannot found a cluster: name a member of one with -e"
                 )
             self.log(logging.INFO, f"founding cluster {cluster:016x} of one node{data}")
-            await loop.run_in_executor(
-                None, recovery.found_cluster, settings, found, cluster, incarnation, 1
-            )
+            await loop.run_in_executor(None, found_cluster, 1)
             return
         self._report_ready(0, incarnation, 1, None)
         self._parent.role("joining", 0, "", "", False)
@@ -191,9 +194,7 @@ class Node:
         if isinstance(verdict, Found):
             count = verdict.voters
             self.log(logging.INFO, f"founding cluster {cluster:016x} for {count} nodes{data}")
-            await loop.run_in_executor(
-                None, recovery.found_cluster, settings, found, cluster, incarnation, verdict.voters
-            )
+            await loop.run_in_executor(None, found_cluster, verdict.voters)
             return
         self.log(logging.INFO, f"joined cluster {verdict.cluster:016x}")
         if settings.load and not joiner.is_backup_shared:
@@ -204,7 +205,7 @@ class Node:
                 "their folders and start them with it",
             )
         await loop.run_in_executor(
-            None, recovery.join_cluster, settings, verdict.cluster, incarnation
+            None, recovery.join_cluster, settings, system.disk, verdict.cluster, incarnation
         )
 
     def _run(self, recovered: recovery.Recovered) -> None:
@@ -217,9 +218,8 @@ class Node:
         self._identity = Identity(
             identity.cluster, settings.nid, settings.addr, identity.incarnation
         )
-        disk = LogWriter(
-            recovered.wal, settings.fsync, self.crash, lambda text: self.log(logging.WARNING, text)
-        )
+        warn = partial(self.log, logging.WARNING)
+        disk = LogWriter(recovered.wal, settings.fsync, self.crash, warn, self._system)
         self._disk = disk
         raft = make_raft(settings, recovered, self._rng)
         raft.attends = self._publisher.attends
@@ -235,7 +235,8 @@ class Node:
             recovered.snapshot,
             settings.folder,
             self._slot,
-            ClusterClock(raft, settings.folder, settings.nid, identity.cluster),
+            ClusterClock(raft, settings.folder, settings.nid, identity.cluster, self._system),
+            self._system,
         )
         if self._joiner is None:
             self._report_ready(

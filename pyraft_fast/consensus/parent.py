@@ -10,7 +10,7 @@ import asyncio
 import logging
 import os
 from collections.abc import Callable
-from typing import Final, Protocol, cast
+from typing import Final, NoReturn, Protocol, cast
 
 from pyraft_fast.errors import ConfigError, ProtocolError, RaftException, StartError
 from pyraft_fast.limits import MIB
@@ -56,7 +56,9 @@ class ParentPipe(asyncio.BufferedProtocol):
         on_shutdown: Callable[[], None],
         describe: Callable[[], str],
         hear: Callable[[int], None],
+        exit: Callable[[int], NoReturn] = os._exit,
     ) -> None:
+        self._exit = exit
         self._on_start = on_start
         self._on_shutdown = on_shutdown
         self._describe = describe
@@ -72,10 +74,10 @@ class ParentPipe(asyncio.BufferedProtocol):
         self._transport = cast(asyncio.Transport, transport)
 
     def connection_lost(self, error: Exception | None) -> None:
-        os._exit(EXIT_ORPHAN)
+        self._exit(EXIT_ORPHAN)
 
     def eof_received(self) -> bool:
-        os._exit(EXIT_ORPHAN)
+        self._exit(EXIT_ORPHAN)
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return self._decoder.get_buffer(sizehint)
@@ -185,7 +187,7 @@ class ParentPipe(asyncio.BufferedProtocol):
         if not isinstance(error, ConfigError | StartError):
             text = f"{text} [{self._describe()}]"
         self._send(pipe.Fatal(status, text))
-        asyncio.get_running_loop().call_later(LAST_WORDS_SECONDS, os._exit, status)
+        asyncio.get_running_loop().call_later(LAST_WORDS_SECONDS, self._exit, status)
 
 
 def _where(error: BaseException) -> str:

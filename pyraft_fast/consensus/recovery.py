@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import time
 from typing import Final, NamedTuple, Protocol
 
 from pyraft_fast import _entry
@@ -20,10 +19,11 @@ from pyraft_fast.core.entry import Entry
 from pyraft_fast.core.membership import VOTER, Member, Membership
 from pyraft_fast.core.work import HardState
 from pyraft_fast.errors import DamagedFile, StartError, StorageError
+from pyraft_fast.link.system import System
 from pyraft_fast.settings import Settings
 from pyraft_fast.storage import names
 from pyraft_fast.storage import snapshot as snapshots
-from pyraft_fast.storage.disk import OS_DISK, failed
+from pyraft_fast.storage.disk import Disk, failed
 from pyraft_fast.storage.manifest import check_log_end, remains
 from pyraft_fast.storage.segments import Identity as LogIdentity
 from pyraft_fast.storage.segments import is_blank
@@ -58,13 +58,13 @@ class Recovered(NamedTuple):
     notes: list[str]
 
 
-def scan_folder(settings: Settings) -> Found:
+def scan_folder(settings: Settings, disk: Disk) -> Found:
     """See whether the folder holds a log and a snapshot. Raises StorageError, StartError."""
-    check_log_end(settings.folder, settings.nid)
-    log = Wal.identity(settings.folder, settings.nid)
+    check_log_end(settings.folder, settings.nid, disk)
+    log = Wal.identity(settings.folder, settings.nid, disk)
     if log is None and settings.load:
-        return Found(None, _backup(settings), 0, [])
-    newest, damaged = snapshots.newest_valid(settings.folder, settings.nid)
+        return Found(None, _backup(settings, disk), 0, [])
+    newest, damaged = snapshots.newest_valid(settings.folder, settings.nid, disk)
     snapshot, cluster = None, 0
     if newest is not None:
         snapshot = _file_of(newest.path, newest.meta)
@@ -78,9 +78,9 @@ def scan_folder(settings: Settings) -> Found:
     return Found(log, snapshot, cluster, damaged)
 
 
-def lost_log(settings: Settings) -> str:
+def lost_log(settings: Settings, disk: Disk) -> str:
     """For a node without a log, describe the signs that it had one, or return ""."""
-    found = remains(settings.folder, settings.nid)
+    found = remains(settings.folder, settings.nid, disk)
     if not found:
         return ""
     return (
@@ -98,23 +98,23 @@ def refuse_founding(lost: str) -> StartError:
     )
 
 
-def _backup(settings: Settings) -> SnapshotFile:
+def _backup(settings: Settings, disk: Disk) -> SnapshotFile:
     path = names.joined(settings.folder, names.load_name(settings.nid))
-    return _file_of(path, snapshots.verify_snapshot(path))
+    return _file_of(path, snapshots.verify_snapshot(path, disk))
 
 
 def _file_of(path: str, meta: snapshots.Meta) -> SnapshotFile:
     return SnapshotFile(path, meta.index, meta.term, meta.time_ms, meta.membership)
 
 
-def open_log(settings: Settings, found: Found, start: int = 1) -> Recovered:
+def open_log(settings: Settings, disk: Disk, found: Found, start: int = 1) -> Recovered:
     """Recover a node that has a log.
 
     `start` numbers this run, unless an earlier one was higher. Raises StorageError, DamagedFile or
     StartError.
     """
     wal, recovered = Wal.open(
-        settings.folder, settings.nid, start=start, segment_bytes=settings.segment_bytes
+        settings.folder, settings.nid, start=start, disk=disk, segment_bytes=settings.segment_bytes
     )
     snapshot = found.snapshot
     hard = HardState(*recovered.state)
@@ -131,8 +131,8 @@ def open_log(settings: Settings, found: Found, start: int = 1) -> Recovered:
     if snapshot is not None and snapshot.membership:
         membership = Membership.decode(snapshot.membership)
     if not found.notes:  # if some are damaged, the newest may not be the ones to keep
-        notes += _prune(settings)
-    _forget_backup(settings)
+        notes += _prune(settings, disk)
+    _forget_backup(settings, disk)
     return Recovered(
         wal,
         recovered.identity,
@@ -147,28 +147,28 @@ def open_log(settings: Settings, found: Found, start: int = 1) -> Recovered:
     )
 
 
-def _prune(settings: Settings) -> list[str]:
+def _prune(settings: Settings, disk: Disk) -> list[str]:
     """Delete old snapshots. Every crash may leave one behind, and a node may crash often."""
     try:
-        snapshots.prune(settings.folder, settings.nid)
+        snapshots.prune(settings.folder, settings.nid, disk=disk)
     except StorageError as error:
         return [f"could not delete older snapshots: {error}"]
     return []
 
 
-def _forget_backup(settings: Settings) -> None:
+def _forget_backup(settings: Settings, disk: Disk) -> None:
     """Delete the backup, which has been loaded or was superseded by the cluster's data."""
     for name in (names.restore_name(settings.nid), names.load_name(settings.nid)):
         with contextlib.suppress(OSError):
-            OS_DISK.unlink(names.joined(settings.folder, name))
+            disk.unlink(names.joined(settings.folder, name))
 
 
-def _set_aside(settings: Settings) -> None:
+def _set_aside(settings: Settings, disk: Disk) -> None:
     """Rename snapshots that predate this node's cluster. Raises StorageError."""
     try:
-        for found in names.snapshots(OS_DISK.listdir(settings.folder), settings.nid):
+        for found in names.snapshots(disk.listdir(settings.folder), settings.nid):
             path = names.joined(settings.folder, found.name)
-            OS_DISK.rename(path, path + names.KEPT)
+            disk.rename(path, path + names.KEPT)
     except OSError as error:
         raise failed("set aside the snapshots in", settings.folder, error) from error
 
@@ -214,25 +214,26 @@ def agrees(wal: Readable, snapshot: SnapshotFile) -> bool:
     return bool(entries) and entries[0].term == snapshot.term
 
 
-def discard_blank_log(settings: Settings) -> None:
+def discard_blank_log(settings: Settings, disk: Disk) -> None:
     """Remove the log if nothing was ever in it. Raises StorageError, DamagedFile."""
-    if not is_blank(OS_DISK, settings.folder, settings.nid):
+    if not is_blank(disk, settings.folder, settings.nid):
         return
     try:
-        for segment in names.segments(OS_DISK.listdir(settings.folder), settings.nid):
-            OS_DISK.unlink(names.joined(settings.folder, segment.name))
+        for segment in names.segments(disk.listdir(settings.folder), settings.nid):
+            disk.unlink(names.joined(settings.folder, segment.name))
     except OSError as error:
         raise failed("clear", settings.folder, error) from error
 
 
 def found_cluster(
-    settings: Settings, found: Found, cluster: int, incarnation: int, bootstrap: int
+    settings: Settings, system: System, found: Found, cluster: int, incarnation: int, bootstrap: int
 ) -> None:
     """Create the log of a new cluster whose only voter is this node. Raises StorageError.
 
     The first entry is the membership. Its term is one more than the snapshot's, or 1 without one.
     """
-    _set_aside(settings)
+    disk = system.disk
+    _set_aside(settings, disk)
     me = Member(settings.nid, settings.addr, incarnation, VOTER)
     membership = Membership(cluster, (me,), (), bootstrap)
     index = term = time_ms = 0
@@ -240,18 +241,19 @@ def found_cluster(
         # Use at least index 1, so that other nodes need the snapshot and are sent it.
         index, term = max(found.snapshot.index, 1), max(found.snapshot.term, 1)
         time_ms = found.snapshot.time_ms
-        _adopt_snapshot(settings, found.snapshot, membership, index, term)
+        _adopt_snapshot(settings, system, found.snapshot, membership, index, term)
     wal, _ = Wal.open(
         settings.folder,
         settings.nid,
         cluster=cluster,
         incarnation=incarnation,
+        disk=disk,
         segment_bytes=settings.segment_bytes,
     )
     hard = HardState(term + 1, settings.nid, index)
     if index:
         wal.reset(index, term, hard)
-    time_ms = max(time_ms, time.time_ns() // 1_000_000)
+    time_ms = max(time_ms, system.wall_ms())
     first = Entry.make(_entry.KIND_CONFIG, index + 1, term + 1, time_ms, membership.encode())
     wal.append(hard, [first.record])
     wal.sync()
@@ -259,10 +261,15 @@ def found_cluster(
 
 
 def _adopt_snapshot(
-    settings: Settings, snapshot: SnapshotFile, membership: Membership, index: int, term: int
+    settings: Settings,
+    system: System,
+    snapshot: SnapshotFile,
+    membership: Membership,
+    index: int,
+    term: int,
 ) -> None:
     """Rewrite a backup as a snapshot of the new cluster."""
-    meta = snapshots.read_meta(snapshot.path)
+    meta = snapshots.read_meta(snapshot.path, system.disk)
     own = meta._replace(
         cluster=membership.cluster,
         membership=membership.encode(),
@@ -270,23 +277,24 @@ def _adopt_snapshot(
         index=index,
         term=term,
     )
-    path = snapshots.snapshot_path(settings.folder, settings.nid, int(time.time()), index)
-    items = snapshots.read_items(snapshot.path)
+    path = snapshots.snapshot_path(settings.folder, settings.nid, system.wall_ms() // 1000, index)
+    items = snapshots.read_items(snapshot.path, system.disk)
     plain = ((item.key, item.code, item.value, item.deadline_ms) for item in items)
-    snapshots.write_snapshot(path, own, plain)
+    snapshots.write_snapshot(path, own, plain, disk=system.disk)
 
 
-def join_cluster(settings: Settings, cluster: int, incarnation: int) -> None:
+def join_cluster(settings: Settings, disk: Disk, cluster: int, incarnation: int) -> None:
     """Create the empty log of a node that has joined a cluster. Raises StorageError.
 
     It starts in term 1 rather than 0, to distinguish it from a log whose creation was interrupted.
     """
-    _set_aside(settings)
+    _set_aside(settings, disk)
     wal, _ = Wal.open(
         settings.folder,
         settings.nid,
         cluster=cluster,
         incarnation=incarnation,
+        disk=disk,
         segment_bytes=settings.segment_bytes,
     )
     wal.append(HardState(1, "", 0), [])

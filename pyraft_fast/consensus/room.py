@@ -20,7 +20,7 @@ from pyraft_fast.consensus.saying import ThrottledLog
 from pyraft_fast.errors import RaftException, StorageError
 from pyraft_fast.limits import MIB, SNAPSHOTS_KEPT
 from pyraft_fast.storage import names
-from pyraft_fast.storage.disk import ENDLESS_BYTES, OS_DISK
+from pyraft_fast.storage.disk import ENDLESS_BYTES, Disk
 
 if TYPE_CHECKING:
     from pyraft_fast.consensus.driver import Driver
@@ -46,8 +46,9 @@ class Measured(NamedTuple):
 class Room:
     """Checks the disk once a second and whenever the log runs out of space. Loop thread only."""
 
-    def __init__(self, driver: Driver, wal: Wal, folder: str, nid: str) -> None:
+    def __init__(self, driver: Driver, wal: Wal, folder: str, nid: str, disk: Disk) -> None:
         self._driver = driver
+        self._disk = disk
         self._wal = wal
         self._folder = folder
         self._nid = nid
@@ -89,7 +90,9 @@ class Room:
             self._measured_at = self._wal.last
             snapshot = self._driver.snapshot
             path = "" if snapshot is None else snapshot.path
-            looking = self._loop.run_in_executor(None, _measure, self._folder, self._nid, path)
+            looking = self._loop.run_in_executor(
+                None, _measure, self._disk, self._folder, self._nid, path
+            )
             looking.add_done_callback(self._on_measured)
 
     def _on_measured(self, looking: asyncio.Future[Measured]) -> None:
@@ -160,23 +163,23 @@ class Room:
         self._throttled_log.say(logging.WARNING, f"{room}{_shown(need)}. {outlook}", topic)
 
 
-def _measure(folder: str, nid: str, newest: str) -> Measured:
+def _measure(disk: Disk, folder: str, nid: str, newest: str) -> Measured:
     """Measure the disk. Runs in a thread, and raises OSError."""
-    temporary = names.temporary_snapshots(OS_DISK.listdir(folder), nid)
-    written = sum(max(_size(names.joined(folder, name)), 1) for name in temporary)
-    return Measured(OS_DISK.room(folder), _size(newest) if newest else 0, written)
+    temporary = names.temporary_snapshots(disk.listdir(folder), nid)
+    written = sum(max(_size(disk, names.joined(folder, name)), 1) for name in temporary)
+    return Measured(disk.room(folder), _size(disk, newest) if newest else 0, written)
 
 
-def _size(path: str) -> int:
+def _size(disk: Disk, path: str) -> int:
     """Length of a file, 0 for one that is gone. Raises OSError."""
     try:
-        fd = OS_DISK.open(path)
+        fd = disk.open(path)
     except FileNotFoundError:
         return 0
     try:
-        return OS_DISK.size(fd)
+        return disk.size(fd)
     finally:
-        OS_DISK.close(fd)
+        disk.close(fd)
 
 
 def _shown(count: int) -> str:

@@ -26,7 +26,7 @@ from pyraft_fast.consensus.saying import ThrottledLog
 from pyraft_fast.core.membership import Membership
 from pyraft_fast.errors import DamagedFile, ProtocolError, StorageError
 from pyraft_fast.limits import SNAPSHOT_CHUNK_BYTES
-from pyraft_fast.storage.disk import OS_DISK, failed
+from pyraft_fast.storage.disk import OS_DISK, Disk, failed
 from pyraft_fast.storage.snapshot import Meta, PartialSnapshot, prune, verify_snapshot
 
 CHUNKS_IN_FLIGHT_MAX: Final = 4
@@ -88,7 +88,8 @@ SendFrame = Callable[[str, Sequence[bytes]], bool]
 class _Transfer:
     """One snapshot on its way to one node."""
 
-    def __init__(self, nid: str, fd: int, path: str, offer: Offer) -> None:
+    def __init__(self, nid: str, disk: Disk, fd: int, path: str, offer: Offer) -> None:
+        self._disk = disk
         self.nid = nid
         self.fd = fd
         self.path = path
@@ -104,7 +105,7 @@ class _Transfer:
         if not self.is_over:
             self.is_over = True
             if not self.is_reading:
-                OS_DISK.close(self.fd)
+                self._disk.close(self.fd)
 
 
 class SnapshotSender:
@@ -121,7 +122,9 @@ class SnapshotSender:
         pool: ThreadPoolExecutor,
         on_end: Callable[[str, bool], None],
         on_damage: Callable[[str, BaseException], None],
+        disk: Disk = OS_DISK,
     ) -> None:
+        self._disk = disk
         self._host = host
         self._send = send
         self._pool = pool
@@ -143,17 +146,17 @@ class SnapshotSender:
         if nid in self._transfers:
             return
         try:
-            fd = OS_DISK.open(snapshot.path)
+            fd = self._disk.open(snapshot.path)
         except OSError as error:
             raise failed("open", snapshot.path, error) from error
         offer = Offer(
             snapshot.index,
             snapshot.term,
             snapshot.time_ms,
-            OS_DISK.size(fd),
+            self._disk.size(fd),
             snapshot.membership,
         )
-        self._transfers[nid] = _Transfer(nid, fd, snapshot.path, offer)
+        self._transfers[nid] = _Transfer(nid, self._disk, fd, snapshot.path, offer)
         self._host.log(
             logging.INFO,
             f"sending the snapshot of index {offer.index} ({offer.total_bytes} bytes) to {nid}",
@@ -215,14 +218,14 @@ class SnapshotSender:
             transfer.is_reading = True
             loop = asyncio.get_running_loop()
             read = loop.run_in_executor(
-                self._pool, _read_chunk, transfer.fd, transfer.path, transfer.sent
+                self._pool, _read_chunk, self._disk, transfer.fd, transfer.path, transfer.sent
             )
             read.add_done_callback(lambda chunk: self._chunk_read(transfer, chunk))
 
     def _chunk_read(self, transfer: _Transfer, chunk: asyncio.Future[tuple[int, bytes]]) -> None:
         transfer.is_reading = False
         if transfer.is_over:
-            OS_DISK.close(transfer.fd)
+            self._disk.close(transfer.fd)
             return
         if chunk.cancelled():
             return
@@ -251,7 +254,7 @@ class SnapshotSender:
         if path != self._verified:
             self._verified = path
             loop = asyncio.get_running_loop()
-            looking = loop.run_in_executor(self._pool, verify_snapshot, path)
+            looking = loop.run_in_executor(self._pool, verify_snapshot, path, self._disk)
             looking.add_done_callback(lambda done: self._on_verified(path, done))
 
     def _on_verified(self, path: str, looking: asyncio.Future[Meta]) -> None:
@@ -271,9 +274,9 @@ class SnapshotSender:
         self._on_end(nid, ok)
 
 
-def _read_chunk(fd: int, path: str, offset: int) -> tuple[int, bytes]:
+def _read_chunk(disk: Disk, fd: int, path: str, offset: int) -> tuple[int, bytes]:
     try:
-        data = OS_DISK.pread(fd, SNAPSHOT_CHUNK_BYTES, offset)
+        data = disk.pread(fd, SNAPSHOT_CHUNK_BYTES, offset)
     except OSError as error:
         raise failed("read", path, error) from error
     if not data:
@@ -295,7 +298,9 @@ class SnapshotReceiver:
         folder: str,
         on_done: Callable[[str, Offer, str], None],
         commit: Callable[[], int],
+        disk: Disk = OS_DISK,
     ) -> None:
+        self._disk = disk
         self._host = host
         self._send = send
         self._pool = pool
@@ -326,7 +331,7 @@ class SnapshotReceiver:
         The paths in `besides` are also kept.
         """
         pruning = asyncio.get_running_loop().run_in_executor(
-            self._pool, prune, self._folder, self._host.identity.nid, besides, kept
+            self._pool, prune, self._folder, self._host.identity.nid, besides, kept, self._disk
         )
         pruning.add_done_callback(self._pruned)
 
@@ -395,6 +400,7 @@ class SnapshotReceiver:
                 offer.index,
                 offer.term,
                 offer.total_bytes,
+                self._disk,
             )
             self._host.log(
                 logging.INFO,

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from pyraft_fast._system import steady_ms
 from pyraft_fast.consensus.diskwork import WalStats
 from pyraft_fast.consensus.driver import Driver
 from pyraft_fast.consensus.identity import Identity
@@ -44,7 +43,7 @@ def status_of(
         "cluster": me.cluster,
         "incarnation": me.incarnation,
         "clock_ms": driver.clock.now(),
-        "steady_ms": steady_ms(),
+        "steady_ms": driver.system.steady_ms(),
         "clock_shift_ms": driver.clock.shift_ms,
         "clock_is_sure": driver.clock.is_sure,
     }

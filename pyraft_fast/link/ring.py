@@ -8,6 +8,8 @@ record is missed.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from pyraft_fast._ring import Ring
 from pyraft_fast._system import clear, make_bell, wake
 
@@ -17,7 +19,8 @@ __all__ = ["Reader", "Ring", "clear", "make_bell", "wake"]
 class Reader:
     """The reading half of a ring. It rings the writer's bell when necessary."""
 
-    def __init__(self, ring: Ring, writer_bell: int) -> None:
+    def __init__(self, ring: Ring, writer_bell: int, wake: Callable[[int], None] = wake) -> None:
+        self._wake = wake
         self._ring = ring
         self._writer_bell = writer_bell
         self._held = False  # views were handed out and not released
@@ -54,4 +57,4 @@ class Reader:
 
     def _give_back(self) -> None:
         if self._ring.release():
-            wake(self._writer_bell)
+            self._wake(self._writer_bell)

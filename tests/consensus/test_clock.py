@@ -8,23 +8,23 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.consensus import clock
 from pyraft_fast.consensus.clock import ClusterClock
+from pyraft_fast.link.system import System
 
 
 class Machine:
     """A machine's clocks, and the time that was last reported."""
 
-    def __init__(self, patch: pytest.MonkeyPatch, folder: Path) -> None:
+    def __init__(self, folder: Path) -> None:
         self.steady, self.wall, self.boot = 1_000, 500_000, "a"
         self.folder = folder
-        patch.setattr(clock, "steady_ms", lambda: self.steady)
-        patch.setattr(clock, "now_ms", lambda: self.wall)
-        patch.setattr(clock, "boot_id", lambda: self.boot)
+        self.system = System(
+            steady_ms=lambda: self.steady, wall_ms=lambda: self.wall, boot_id=lambda: self.boot
+        )
 
     def start(self, told_ms: int, cluster: int = 7) -> tuple[ClusterClock, Any]:
         told = SimpleNamespace(clock_ms=told_ms)
-        return ClusterClock(told, str(self.folder), "1", cluster), told
+        return ClusterClock(told, str(self.folder), "1", cluster, self.system), told
 
     def pass_ms(self, ms: int) -> None:
         self.steady += ms
@@ -32,8 +32,8 @@ class Machine:
 
 
 @pytest.fixture
-def machine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Machine:
-    return Machine(monkeypatch, tmp_path)
+def machine(tmp_path: Path) -> Machine:
+    return Machine(tmp_path)
 
 
 def test_it_runs_on_whatever_the_wall_clock_does(machine: Machine) -> None:

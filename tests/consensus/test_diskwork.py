@@ -18,6 +18,7 @@ from pyraft_fast._entry import KIND_COMMANDS, seal
 from pyraft_fast._pen import Pen
 from pyraft_fast.consensus import diskwork
 from pyraft_fast.consensus.diskwork import ALWAYS, EVERYSEC, NEVER, After, Call, LogWriter, Write
+from pyraft_fast.consensus.system import OS, ConsensusSystem
 from pyraft_fast.consensus.wal import Piece, Wal
 from pyraft_fast.core.work import HardState
 from pyraft_fast.errors import StorageError
@@ -56,13 +57,15 @@ class FakeWal:
 
 
 def run(
-    test: Callable[[FakeWal, LogWriter, list[object]], Awaitable[None]], fsync: str = ALWAYS
+    test: Callable[[FakeWal, LogWriter, list[object]], Awaitable[None]],
+    fsync: str = ALWAYS,
+    system: ConsensusSystem = OS,
 ) -> FakeWal:
     wal = FakeWal()
 
     async def main() -> None:
         heard: list[object] = []
-        disk = LogWriter(cast(Wal, wal), fsync, heard.append, heard.append)
+        disk = LogWriter(cast(Wal, wal), fsync, heard.append, heard.append, system)
         try:
             await asyncio.wait_for(test(wal, disk, heard), 20)
         finally:
@@ -167,7 +170,6 @@ def test_an_idle_log_is_sealed_once(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_once_a_second_is_synced_under_load_and_at_rest(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(diskwork, "REST_SECONDS", 0.01)
     clock = SimpleNamespace(seconds=0.0)
-    monkeypatch.setattr(diskwork, "monotonic", lambda: clock.seconds)
 
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
         index = 0
@@ -180,7 +182,7 @@ def test_once_a_second_is_synced_under_load_and_at_rest(monkeypatch: pytest.Monk
         clock.seconds += 1
         await until(lambda: wal.calls[-2:] == [("sync",), ("seal",)])
 
-    run(test, EVERYSEC)
+    run(test, EVERYSEC, ConsensusSystem(monotonic=lambda: clock.seconds))
 
 
 def test_stop_carries_out_what_was_handed_over() -> None:
@@ -305,7 +307,7 @@ def test_the_loop_writes_while_the_disk_is_quick(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fsync: str, no_timers: None
 ) -> None:
     """The pen takes the first writes, large ones, and all writes for a while after a slow one."""
-    monkeypatch.setattr(diskwork, "Pen", TimedPen)
+    system = ConsensusSystem(make_pen=TimedPen)
     stall, large = diskwork.SLOW_US * 100, diskwork.QUICK_BYTES_MAX
     steps = [
         *[(0, True, 9, "pen")] * 6, (0, True, 9, "loop"), (stall, True, 9, "loop"),
@@ -320,7 +322,7 @@ def test_the_loop_writes_while_the_disk_is_quick(
     async def main() -> None:
         wal = opened(tmp_path, 1 << 20)
         heard: list[object] = []
-        disk = LogWriter(wal, fsync, heard.append, heard.append)
+        disk = LogWriter(wal, fsync, heard.append, heard.append, system)
         for index, (took_us, may_wait, size, who) in enumerate(steps, start=1):
             monkeypatch.setattr(TimedPen, "took_us", took_us)
             job = Write(

@@ -19,8 +19,8 @@ import pytest
 
 from pyraft_fast._entry import KIND_COMMANDS, seal
 from pyraft_fast._pen import Pen
-from pyraft_fast.consensus import diskwork
 from pyraft_fast.consensus.diskwork import ALWAYS, EVERYSEC, NEVER, After, Call, LogWriter, Write
+from pyraft_fast.consensus.system import ConsensusSystem
 from pyraft_fast.consensus.wal import Wal
 from pyraft_fast.core.work import HardState
 
@@ -81,7 +81,11 @@ class Run:
         )[0]  # fmt: skip
         self.errors: list[BaseException] = []
         self.disk = LogWriter(
-            self.wal, dice.choice((ALWAYS, ALWAYS, EVERYSEC, NEVER)), self.errors.append, print
+            self.wal,
+            dice.choice((ALWAYS, ALWAYS, EVERYSEC, NEVER)),
+            self.errors.append,
+            print,
+            ConsensusSystem(make_pen=FailingPen),
         )
         self.steps = [Kept(HardState(0, "", 0), 0, 0, ())]  # the state after each job
         self.reported = 0
@@ -184,7 +188,6 @@ def test_what_was_handed_over_is_found_again(
     fails = dice.random() < 0.4
     monkeypatch.setattr(FailingPen, "fails_at", dice.randint(1, 20) if fails else 0)
     monkeypatch.setattr(FailingPen, "arrives", dice.random() < 0.3)
-    monkeypatch.setattr(diskwork, "Pen", FailingPen)
 
     async def main() -> Run:
         run = Run(dice, tmp_path)

@@ -27,6 +27,7 @@ from pyraft_fast.core.membership import Membership
 from pyraft_fast.core.messages import MessageKind
 from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.work import Config, Role
+from pyraft_fast.link.system import OS
 from tests.core.single import (
     CONFIG,
     accept,
@@ -91,6 +92,7 @@ class Bench:
             snapshot=None,
             folder=str(folder),
             slot=self.slot,
+            system=OS,
         )
         self.driver = Driver(host, serving, cast(Parts, parts))
 

@@ -160,7 +160,7 @@ def test_it_starts_and_leads_alone_and_others_can_replay_its_log(tmp_path: Path)
     rescue.rescue(rescue.examine(folder, NID), NEW, ME.addr, segment_bytes=SEGMENT)
     given = {"nid": NID, "addr": ME.addr, "folder": folder, "segment_bytes": SEGMENT}
     settings = Settings.from_serving(given)
-    found = recovery.open_log(settings, recovery.scan_folder(settings))
+    found = recovery.open_log(settings, OS_DISK, recovery.scan_folder(settings, OS_DISK))
     raft = make_raft(settings, found, random.Random(1))
     assert raft.log.commit == LAST + 3
     assert raft.membership.voters == (ME,)

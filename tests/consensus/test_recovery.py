@@ -17,7 +17,7 @@ from pyraft_fast.core.work import HardState
 from pyraft_fast.errors import DamagedFile, StorageError
 from pyraft_fast.limits import KIB
 from pyraft_fast.settings import Settings
-from pyraft_fast.storage.disk import SECTOR_BYTES
+from pyraft_fast.storage.disk import OS_DISK, SECTOR_BYTES
 from pyraft_fast.storage.snapshot import Meta, snapshot_path, write_snapshot
 
 NOOP = 1
@@ -54,7 +54,7 @@ def write_file(settings: Settings, index: int, term: int, time_ms: int) -> str:
 
 
 def recovered(settings: Settings) -> tuple[Raft, recovery.Recovered]:
-    found = recovery.open_log(settings, recovery.scan_folder(settings))
+    found = recovery.open_log(settings, OS_DISK, recovery.scan_folder(settings, OS_DISK))
     return make_raft(settings, found, random.Random(1)), found
 
 
@@ -77,7 +77,7 @@ def test_a_torn_end_is_reported_by_a_node_without_a_snapshot_too(settings: Setti
     data = path.read_bytes()
     kept = len(data.rstrip(b"\0")) // SECTOR_BYTES * SECTOR_BYTES
     path.write_bytes(data[:kept].ljust(len(data), b"\0"))
-    recovery.discard_blank_log(settings)
+    recovery.discard_blank_log(settings, OS_DISK)
     raft, found = recovered(settings)
     assert raft.log.last == 3
     assert "written but never synced" in found.notes[-1]
@@ -170,7 +170,7 @@ def test_beside_a_damaged_snapshot_all_stay(settings: Settings) -> None:
 def test_a_snapshot_that_cannot_be_deleted_stops_nobody(
     settings: Settings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def fails(folder: str, nid: str) -> list[str]:
+    def fails(folder: str, nid: str, disk: object) -> list[str]:
         raise StorageError("cannot delete it")
 
     write_log(settings, [1] * 12, HardState(1, "", 12))

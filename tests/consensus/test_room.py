@@ -36,7 +36,6 @@ class World:
         self.lines: list[str] = []
         self.last = 100
         self.now = 1000.0
-        monkeypatch.setattr(room, "OS_DISK", self)
         monkeypatch.setattr(asyncio, "get_running_loop", lambda: self)
         wal: Any = SimpleNamespace(bytes_from=lambda index: self.log * MIB, leave=self._leave)
         self.wal = wal
@@ -46,7 +45,7 @@ class World:
             drop_old_files=self._drop, want_snapshot=self._ask, is_published=True, wake=lambda: 0,
             log=lambda level, text: self.lines.append(text), raft=self,
         )  # fmt: skip
-        self.keeper = Room(driver, wal, FOLDER, "1")
+        self.keeper = Room(driver, wal, FOLDER, "1", self)
 
     def _leave(self, room_bytes: int, index: int = 0) -> None:
         self.left = (room_bytes // MIB, index)

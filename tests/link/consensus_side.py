@@ -164,6 +164,7 @@ class Chief(Driver):
         self.peer: Links = links
         self._loop = loop
         self._me = process.node.identity
+        self._steady_ms = lambda: 0
         self._host = self.disk = self.sender = self.receiver = self._wal = self._server = quiet
         self._notice = self._ticks = self.fetching = self.clock = self.room = quiet
         self._serving = process.parent

@@ -14,6 +14,7 @@ from typing import Any
 
 from pyraft_fast import _entry
 from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.system import OS
 from pyraft_fast.serving.replica import shard as shard_module
 from pyraft_fast.serving.replica.roles import NO_ROLE
 from pyraft_fast.serving.replica.shard import Shard
@@ -236,7 +237,7 @@ class Server(Shard):
         self.standstill: Any = NoStandstill()
         self.requests = self.restarts = self.started = quiet
         self.saving: Any = Saved(self.applier)
-        self._spawn = spawn
+        self._spawn, self.system = spawn, OS
         self.dirty, self._attends = [], False
         self.consensus = None
         self.role = self._said = NO_ROLE

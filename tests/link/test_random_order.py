@@ -9,7 +9,6 @@ import os
 
 import pytest
 
-from pyraft_fast.serving.process import child
 from pyraft_fast.serving.replica import shard
 from tests.link.world import World
 
@@ -22,7 +21,7 @@ PER_TEST = max(SEEDS // 20, 1)
 def kept(monkeypatch: pytest.MonkeyPatch) -> None:
     """Restore the names that a run replaces."""
     for module, name in (
-        (shard, "SLICE_SECONDS"), (shard, "TAKE_BYTES"), (child, "start_child"),
+        (shard, "SLICE_SECONDS"), (shard, "TAKE_BYTES"),
     ):  # fmt: skip
         monkeypatch.setattr(module, name, getattr(module, name))
 

@@ -12,7 +12,7 @@ from random import Random
 from types import SimpleNamespace
 from typing import Any
 
-from pyraft_fast.serving.process import child as child_module
+from pyraft_fast.link.system import System
 from pyraft_fast.serving.process.child import ConsensusChild
 from tests.link.consensus_side import ME, PEER, Chief, Log, Process
 from tests.link.played import SLOT_SIZES, Cluster, Files
@@ -33,14 +33,14 @@ class World:
         self.kept = Log(dice, self.cluster, 1, 0, 0)
         self.starts = 0
         self.process: Any = None
-        child_module.start_child = self._start_child  # type: ignore[misc, assignment]
+        self.system = System(start_child=self._start_child)
         self.server = self._new_server()
         self.actions = self._weighed()
 
     def _new_server(self) -> Server:
         return Server(
             self.dice, self.cluster, self.files,
-            lambda loop, events: ConsensusChild(SETTINGS, 0, 0, loop, events),
+            lambda loop, events: ConsensusChild(SETTINGS, 0, 0, loop, events, self.system),
         )  # fmt: skip
 
     def _start_child(self, *_: Any, **__: Any) -> Process:

@@ -228,8 +228,8 @@ class Children:
             child.end(snapshot.DONE, 0)
 
 
-def small_slices(patch: pytest.MonkeyPatch, dice: Random) -> None:
-    """Make loads and drains take many turns of random length."""
+def small_slices(patch: pytest.MonkeyPatch, dice: Random) -> Callable[[], float]:
+    """Make loads and drains take many turns of random length. Returns the clock for them."""
     now = 0.0
     longest = dice.choice([0.0, 0.004, 0.02, 0.02])  # the most that the clock advances per call
 
@@ -238,8 +238,7 @@ def small_slices(patch: pytest.MonkeyPatch, dice: Random) -> None:
         now += dice.random() * longest
         return now
 
-    clock = SimpleNamespace(**{**vars(shard.time), "monotonic": monotonic})
-    patch.setattr(shard, "time", clock)
     patch.setattr(shard, "SLICE_SECONDS", dice.choice([0.0, 0.01]))
     patch.setattr(shard, "TAKE_BYTES", dice.choice([1, 300, 1 << 20]))
     patch.setattr(apply, "ITEMS_PER_SLICE", dice.choice([1, 1, 3, 1000]))
+    return monotonic

@@ -22,12 +22,12 @@ from typing import Any
 import pytest
 
 from pyraft_fast import _entry
+from pyraft_fast._system import steady_ms
 from pyraft_fast.errors import InvariantError
 from pyraft_fast.link.pipe import Ready, RoleFact
 from pyraft_fast.serving.process.engine import Engine
 from pyraft_fast.serving.process.service import Service
 from pyraft_fast.serving.replica import propose, reads
-from pyraft_fast.serving.replica.clocks import steady_ms
 from pyraft_fast.serving.replica.consensus_link import Events, Request
 from pyraft_fast.settings import Settings
 from pyraft_fast.worker.base_worker import BaseWorker

@@ -21,6 +21,7 @@ from pyraft_fast.limits import ANSWER_SECONDS_MAX
 from pyraft_fast.serving.callbacks import Callbacks
 from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.process.service import Service
+from pyraft_fast.serving.process.system import ServingSystem
 from pyraft_fast.serving.replica.consensus_link import Request
 from tests.serving.by_hand import TURN_SECONDS, Children, HandLoop, small_slices
 from tests.serving.fake import FakeNode
@@ -49,7 +50,9 @@ class Scene:
         self.loop = HandLoop()
         self.log = LateLog(dice, folder)
         self.children = Children(patch, lambda: not self.node.failures)
-        small_slices(patch, dice)
+        system = ServingSystem(
+            monotonic=small_slices(patch, dice), steady_ns=lambda: int(self.loop.now * 1e9)
+        )
         log_max = dice.choice([1_000_000, 5, 5])
         digests = dice.choice(["off", "sampled"])
         self.node = FakeNode(folder, self.log, log_max=log_max, digests=digests)
@@ -57,10 +60,9 @@ class Scene:
         loop: Any = self.loop
         self.service = Service(
             self.node, self.node.engine.settings, self.callbacks, loop,
-            lambda loop, events: LateConsensus(self.log, loop, events),
+            lambda loop, events: LateConsensus(self.log, loop, events), system,
         )  # fmt: skip
         self.node.engine._service = self.service
-        self.service.shard.read_queue.steady_ns = lambda: int(self.loop.now * 1e9)
         if dice.random() < 0.6:  # usually, expect these writes to change nothing
             for name in ("setnx", "lpop", "del"):
                 self.service.shard.rows.find(name).idle_score = 48  # type: ignore[union-attr]

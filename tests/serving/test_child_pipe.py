@@ -13,7 +13,7 @@ import pytest
 from pyraft_fast._slot import Slot
 from pyraft_fast.limits import SLOT_BYTES
 from pyraft_fast.link.ring import Ring, make_bell
-from pyraft_fast.serving.process import child
+from pyraft_fast.link.system import System
 from pyraft_fast.serving.process.child import ConsensusChild
 
 RING_BYTES = 4096
@@ -23,7 +23,7 @@ BATCH = bytes(SLOT_BYTES + 1)  # too large for the slot
 class Ends:
     """A pipe and a ring, with the test acting as the consensus process."""
 
-    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+    def __init__(self) -> None:
         ours, self.theirs = socket.socketpair()
         ours.setblocking(False)
         self.theirs.setblocking(False)
@@ -34,7 +34,7 @@ class Ends:
         started = SimpleNamespace(
             pipe=ours, reader=self.ring, slot=self.slot, to_serving=0, to_consensus=self.bell
         )
-        monkeypatch.setattr(child, "start_child", lambda *_, **__: started)
+        system = System(start_child=lambda *_, **__: started)
         loop: Any = SimpleNamespace(
             add_reader=lambda *_: None,
             add_writer=lambda _, callback: self.writers.append(callback),
@@ -42,7 +42,7 @@ class Ends:
         )
         settings: Any = SimpleNamespace(ring_bytes=RING_BYTES, for_consensus=dict)
         events: Any = None
-        self.serving = ConsensusChild(settings, 0, 0, loop, events)
+        self.serving = ConsensusChild(settings, 0, 0, loop, events, system)
 
     def is_rung(self) -> bool:
         """Whether the bell has rung since the last check."""
@@ -63,8 +63,8 @@ class Ends:
 
 
 @pytest.fixture
-def ends(monkeypatch: pytest.MonkeyPatch) -> Iterator[Ends]:
-    made = Ends(monkeypatch)
+def ends() -> Iterator[Ends]:
+    made = Ends()
     yield made
     made.serving._pipe.close()
     made.theirs.close()

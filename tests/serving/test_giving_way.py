@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast.link.system import System
 from pyraft_fast.serving.divergence.running_digest import ALL, SAMPLED, Track
-from pyraft_fast.serving.replica import apply
 from pyraft_fast.serving.replica.apply import RUN_SECONDS, Applier
 from pyraft_fast.serving.replica.timing import Stopwatch
 
@@ -30,22 +30,25 @@ class Processor:
 
 
 @pytest.fixture
-def processor(monkeypatch: pytest.MonkeyPatch) -> Processor:
-    made = Processor()
-    monkeypatch.setattr(apply, "time", made)
-    monkeypatch.setattr(apply, "os", made)
-    return made
+def processor() -> Processor:
+    return Processor()
 
 
 def applier_of(
-    proposer: bool = True, gate: bool = True, mode: str = SAMPLED, answered: bool = False
+    processor: Processor,
+    proposer: bool = True,
+    gate: bool = True,
+    mode: str = SAMPLED,
+    answered: bool = False,
 ) -> Applier:
     host: Any = SimpleNamespace(store=SimpleNamespace(outcome=SimpleNamespace(log=[])))
     waiting: Any = SimpleNamespace(idle=proposer)
     reading: Any = SimpleNamespace(idle=gate)
     rows: Any = SimpleNamespace(stopwatch=Stopwatch())
     dirty: list[Any] = [object()] if answered else []
-    return Applier(host, rows, waiting, reading, dirty, lambda: None, Track(mode, host.store))
+    system = System(monotonic=processor.monotonic, yield_cpu=processor.sched_yield)
+    track = Track(mode, host.store)
+    return Applier(host, rows, waiting, reading, dirty, lambda: None, track, system=system)
 
 
 def run(applier: Applier, processor: Processor, seconds: float) -> int:
@@ -59,23 +62,20 @@ def run(applier: Applier, processor: Processor, seconds: float) -> int:
 
 
 def test_it_gives_way_once_in_a_slice(processor: Processor) -> None:
-    assert run(applier_of(), processor, 100 * RUN_SECONDS) in range(80, 102)
+    assert run(applier_of(processor), processor, 100 * RUN_SECONDS) in range(80, 102)
 
 
 def test_who_was_away_for_long_works_for_as_long(processor: Processor) -> None:
     processor.away = 50 * RUN_SECONDS
-    assert run(applier_of(), processor, 100 * RUN_SECONDS) in range(2, 4)
+    assert run(applier_of(processor), processor, 100 * RUN_SECONDS) in range(2, 4)
 
 
 @pytest.mark.parametrize(
-    "applier",
-    [
-        applier_of(proposer=False),
-        applier_of(gate=False),
-        applier_of(mode=ALL),
-        applier_of(answered=True),
-    ],
+    "state",
+    [{"proposer": False}, {"gate": False}, {"mode": ALL}, {"answered": True}],
     ids=["a write waits", "a read waits", "others wait for its digests", "an answer is to leave"],
 )
-def test_where_somebody_waits_it_goes_on(applier: Applier, processor: Processor) -> None:
-    assert run(applier, processor, 100 * RUN_SECONDS) == 0
+def test_it_does_not_yield_while_somebody_waits(
+    state: dict[str, Any], processor: Processor
+) -> None:
+    assert run(applier_of(processor, **state), processor, 100 * RUN_SECONDS) == 0

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._slot import Slot
 from pyraft_fast.consensus import __main__ as main
-from pyraft_fast.consensus import node as node_module
 from pyraft_fast.link import ring as ring_module
 from pyraft_fast.link.spawn import Ends
 from pyraft_fast.serving.callbacks import Callbacks
@@ -25,16 +24,13 @@ from pyraft_fast.worker.data.store import Store
 from tests.simulator.disk import Disk, Trap
 from tests.simulator.loop import Process
 from tests.simulator.programs import worker_of
+from tests.simulator.system import ProcessExit, consensus_system, serving_system
 
 if TYPE_CHECKING:
     from tests.simulator.run import Simulation
 
 PIPE_SECONDS = 0.0001
 BELL_SECONDS = 0.00005
-
-
-class ProcessExit(BaseException):
-    """os._exit in a simulated process."""
 
 
 class Lock:
@@ -181,7 +177,7 @@ class SimChild:
         self.pipe_fd = 3 * self.pid
         self.to_serving = 3 * self.pid + 1
         self.to_consensus = 3 * self.pid + 2
-        self.reader = ring_module.Reader(self.ring, self.to_consensus)
+        self.reader = ring_module.Reader(self.ring, self.to_consensus, self.ring_bell)
         self.rung: dict[int, Process] = {}
         machine.simulation.bells[self.to_serving] = self
         machine.simulation.bells[self.to_consensus] = self
@@ -194,7 +190,7 @@ class SimChild:
         listener: Any = (self.machine.host_ip, self.machine.port + 1)
         pipe: Any = self.transport
         ends = Ends(pipe, self.ring, self.slot, self.to_serving, self.to_consensus, listener, 0)
-        self.main = SimMain(ends, self.machine)
+        self.main = SimMain(ends, self.process)
         self.process.loop.create_task(self.main.run())
 
     def ring_bell(self, bell: int) -> None:
@@ -253,9 +249,9 @@ class SimChild:
 class SimMain(main.Process):
     """The consensus process's main object, without the parts that need a real process."""
 
-    def __init__(self, ends: Ends, machine: Machine) -> None:
-        super().__init__(ends, 0)
-        self.machine = machine
+    def __init__(self, ends: Ends, process: Process) -> None:
+        super().__init__(ends, 0, consensus_system(process))
+        self.machine = process.machine
 
     async def run(self) -> None:
         loop: Any = self.machine.world.current.loop
@@ -266,17 +262,8 @@ class SimMain(main.Process):
     def unhandled(self, error: BaseException) -> None:
         self._unhandled(self.machine.world.current.loop, {"exception": error})
 
-    def _start(self, settings: dict[str, object]) -> Any:
-        bell = self._ends.to_serving
-        machine = self.machine
-        rng = Random(machine.world.random.getrandbits(64))
-        node = node_module.Node(
-            Settings.from_serving(settings), self._parent, self._ends.ring, self._ends.slot,
-            lambda: main.wake(bell), rng,
-        )  # fmt: skip
-        self._node = node
-        self._spawn(self._serve(node))
-        return node
+    def _lock(self, settings: Settings) -> None:
+        return None
 
     @property
     def raft(self) -> Any:
@@ -383,16 +370,16 @@ class Machine:
 
     def _begin(self) -> None:
         assert self.serving is not None
-        snapshot_module.remove_leftovers(self.folder, self.nid)
+        snapshot_module.remove_leftovers(self.folder, self.nid, self.disk)
         host, settings = self.make_host()
         self.host = host
         loop = self.serving.loop
+        system = serving_system(self.serving, lambda *_, **__: SimChild(self))
 
         def spawn(loop: Any, events: Any) -> Any:
-            me: Any = self  # stands in for the descriptors that a real child inherits
-            return child_module.ConsensusChild(settings, me, 0, loop, events)
+            return child_module.ConsensusChild(settings, 0, 0, loop, events, system)
 
-        service = service_module.Service(host, settings, Callbacks(host), loop, spawn)
+        service = service_module.Service(host, settings, Callbacks(host), loop, spawn, system)
         self.service = service
         host.attach(service)
         service.stopped.add_done_callback(self.world.aloud(lambda _: self._stopped()))

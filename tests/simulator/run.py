@@ -169,9 +169,8 @@ class Simulation:
         )
         entry = founding_entry(Membership(CLUSTER, tuple(members)), EPOCH_MS)
         for machine in self.machines.values():
-            self.world.current.machine = machine
             wal, _ = Wal.open(
-                machine.folder, machine.nid, cluster=CLUSTER,
+                machine.folder, machine.nid, cluster=CLUSTER, disk=machine.disk,
                 incarnation=incarnations[machine.nid], segment_bytes=self.shape.segment_bytes,
             )  # fmt: skip
             wal.append(HardState(1, "", 0), [entry.record])

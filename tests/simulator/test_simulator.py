@@ -11,14 +11,16 @@ from typing import Any
 import pytest
 
 from pyraft_fast.errors import InvariantError, StorageError
+from pyraft_fast.storage.disk import OsDisk
 from tests.samples import IS_LONG
-from tests.simulator import Options, Violation, checks, clients, patches, simulate
+from tests.simulator import Options, Violation, checks, clients, simulate
 from tests.simulator.consumers import Consumers
 from tests.simulator.disk import PHASES
 from tests.simulator.listeners import Listeners
 from tests.simulator.nemesis import FAULTS
 from tests.simulator.queues import Queues
 from tests.simulator.run import KINDS, Simulation
+from tests.simulator.system import SimPen
 from tests.simulator.watchers import Watchers
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -57,6 +59,15 @@ def test_seeds_are_clean_and_bring_every_kind_of_fault() -> None:
         assert f"power loss {phase} rename" in counts
 
 
+def test_a_run_never_reaches_the_real_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Storage functions default to it, so a caller could forget to pass its own."""
+    used: list[str] = []
+    for name in ("create", "open", "stat", "rename", "unlink", "listdir", "room"):
+        monkeypatch.setattr(OsDisk, name, lambda *_, name=name, **__: used.append(name))
+    simulate(24, Options())
+    assert not used
+
+
 def test_a_seed_decides_everything() -> None:
     """Two processes with different hash seeds produce the same run, to the last line."""
     code = FINGERPRINT.replace("SEEDS", str((3, 24) if IS_LONG else (24,)))
@@ -67,9 +78,9 @@ def test_a_seed_decides_everything() -> None:
 
 def test_a_violation_tells_how_to_replay_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """If nothing is ever synced, a node soon acknowledges entries that a crash then loses."""
-    write = patches.SimPen.write
+    write = SimPen.write
     monkeypatch.setattr(
-        patches.SimPen, "write", lambda pen, fd, data, at, _: write(pen, fd, data, at, False)
+        SimPen, "write", lambda pen, fd, data, at, _: write(pen, fd, data, at, False)
     )
     with pytest.raises(Violation) as caught:
         for seed in range(1, 6):

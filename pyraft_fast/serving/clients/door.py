@@ -8,7 +8,6 @@ replays a long log or finds no majority. For that the node keeps a copy of the u
 from __future__ import annotations
 
 import contextlib
-import os
 from typing import Final
 
 from pyraft_fast.errors import ClusterDown, Loading, RaftException
@@ -40,6 +39,7 @@ class Door:
     def __init__(self, shard: Shard, readiness: Readiness) -> None:
         self._readiness = readiness
         self._shard = shard
+        self._disk = shard.system.disk
         self._users = shard.host.store.databases.users
         self._path = names.joined(shard.settings.folder, names.users_name(shard.host.nid))
         self._grace_until = float("inf")
@@ -51,7 +51,7 @@ class Door:
     def begin(self) -> None:
         """The node starts: use the saved copy, if it belongs to this cluster."""
         cluster, self._grace_until = self._shard.cluster, self._shard.loop.time() + GRACE_SECONDS
-        match None if self._shard.is_current else read_small(self._path):
+        match None if self._shard.is_current else read_small(self._path, self._disk):
             case [saved, dict(rules)] if saved == cluster:
                 self.has_copy = True
                 self._users.pin(rules)
@@ -96,9 +96,9 @@ class Door:
         """Void the copy at once. `save` renews it within a second, however many changes follow."""
         if self._users.are_current.is_set() and not self._is_outdated:
             self._is_outdated = True
-            if not write_small(self._path, [self._cluster, None]):
+            if not write_small(self._path, [self._cluster, None], self._disk):
                 with contextlib.suppress(OSError):
-                    os.unlink(self._path)  # this works on a full disk
+                    self._disk.unlink(self._path)  # this works on a full disk
 
     def save(self) -> None:
         """Renew the copy if it is out of date."""
@@ -107,5 +107,5 @@ class Door:
             rules = self._users.rules()
             fits = len(ascii(rules)) < SMALL_BYTES_MAX // 2
             content = [self._cluster, rules if fits else None]
-            if read_small(self._path) != content:
-                write_small(self._path, content)
+            if read_small(self._path, self._disk) != content:
+                write_small(self._path, content, self._disk)

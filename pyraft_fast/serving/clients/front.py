@@ -6,7 +6,6 @@ import asyncio
 import logging
 import os
 import resource
-import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -68,7 +67,7 @@ class Front:
         self.stats = Stats()
         self.slow_log = SlowLog(reader.stopwatch)
         self.is_parting = False  # the node stops: a refusal also ends its connection
-        self.clock = time.monotonic()  # advances once a second
+        self.clock = loop.time()  # advances once a second
         self._ids = 0
         self.limit_clients(CLIENTS_MAX)
 
@@ -79,7 +78,7 @@ class Front:
 
     def second_passed(self, idle_seconds_max: int) -> None:
         """Advance the clock, and close clients that were silent for that long (0: none)."""
-        self.clock = time.monotonic()
+        self.clock = self.loop.time()
         self.stats.second_passed(self.clock)
         since = self.clock - idle_seconds_max - 1  # `seen` may be a second too early
         for client in list(self.clients.values()) if idle_seconds_max else ():

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import socket
 import ssl
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from pyraft_fast.errors import broken
@@ -41,6 +41,7 @@ class Ports:
         settings: Settings,
         listener: socket.socket,
         others: Sequence[socket.socket],
+        make_port: Callable[..., ClientPort],
     ) -> None:
         self._loop = loop
         self._front = front
@@ -58,10 +59,10 @@ class Ports:
             self._room = make_room()
             self._lobby = Lobby(loop, HANDSHAKES_MAX, HANDSHAKE_SECONDS_MAX)
         is_plain = settings.tls_port != settings.port
-        self._ports = [ClientPort(loop, listener, self._plain if is_plain else self._secured)]
+        self._ports = [make_port(loop, listener, self._plain if is_plain else self._secured)]
         for other in others:
             is_plain = other.getsockname()[1] != settings.tls_port
-            self._ports.append(ClientPort(loop, other, self._plain if is_plain else self._secured))
+            self._ports.append(make_port(loop, other, self._plain if is_plain else self._secured))
 
     def _plain(self) -> Connection:
         return Connection(self._front)

@@ -20,6 +20,7 @@ from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.upgrades.programs import Unable
 from pyraft_fast.serving.upgrades.versions import NAMES_SHOWN, Versions
 from pyraft_fast.settings import Settings
+from pyraft_fast.storage.disk import Disk
 from pyraft_fast.storage.outcomes import OutcomeFiles, Record
 
 SYNC_SECONDS: Final = 0.1  # from writing a record until it is synced
@@ -35,8 +36,14 @@ class OutcomeLog:
     """The recorded outcomes of one shard. Loop thread only."""
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, versions: Versions
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        settings: Settings,
+        versions: Versions,
+        disk: Disk,
     ) -> None:
+        self._disk = disk
         self._host = host
         self._loop = loop
         self._settings = settings
@@ -59,7 +66,7 @@ class OutcomeLog:
             return
         self.close()
         self._incarnation = incarnation
-        self._files = OutcomeFiles(self._settings.folder, self._host.nid, incarnation)
+        self._files = OutcomeFiles(self._settings.folder, self._host.nid, incarnation, self._disk)
         try:
             for record in self._files.read():
                 if record.index > snapshot_index:

@@ -18,8 +18,7 @@ from typing import Any, Final
 from pyraft_fast._slot import ADDED_TELL, NOT_ADDED
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.link import pipe
-from pyraft_fast.link.ring import clear, wake
-from pyraft_fast.link.spawn import start_child
+from pyraft_fast.link.system import OS, System
 from pyraft_fast.serving.replica.consensus_link import Events, Request
 from pyraft_fast.serving.replica.shard import Spawn
 from pyraft_fast.settings import Settings
@@ -49,10 +48,12 @@ class ConsensusChild:
         lock_fd: int,
         loop: asyncio.AbstractEventLoop,
         events: Events,
+        system: System = OS,
     ) -> None:
+        self._wake, self._clear = system.wake, system.clear
         self._loop = loop
         self._events = events
-        self._child = start_child(listen_fd, lock_fd, ring_bytes=settings.ring_bytes)
+        self._child = system.start_child(listen_fd, lock_fd, ring_bytes=settings.ring_bytes)
         self._pipe = self._child.pipe
         self.take = self._child.reader.take  # the ring
         self.release = self._child.reader.release
@@ -89,7 +90,7 @@ class ConsensusChild:
     def _is_added(self, added: int) -> bool:
         """Interpret the slot's result, and wake consensus if it asked for that."""
         if added == ADDED_TELL:
-            wake(self._child.to_consensus)
+            self._wake(self._child.to_consensus)
         return added != NOT_ADDED
 
     def is_behind(self) -> bool:
@@ -213,7 +214,7 @@ class ConsensusChild:
         self._events.ended(self._child.how())
 
     def _bell(self) -> None:
-        clear(self._child.to_serving)
+        self._clear(self._child.to_serving)
         self._events.records()
 
     # Closing

@@ -508,7 +508,7 @@ class Engine:
 
         def has_read(service: Service, reading: Future) -> None:
             is_young = service.shard.applier.founded_ms >= service.shard.started_ms
-            age = time.monotonic() - service.born
+            age = service.system.monotonic() - service.born
             if age < SETTLE_SECONDS_MAX and service.shard.versions.is_settling(is_young):
                 future.set(TryAgain("the nodes have yet to agree on the commands of the program"))
             else:

@@ -7,7 +7,6 @@ Nothing here waits. Facts about consensus come from its last status, which is at
 from __future__ import annotations
 
 import os
-import time
 from typing import Any, Final
 
 from pyraft_fast.limits import CLIENTS_MAX
@@ -101,7 +100,7 @@ def gather(host: Host, settings: Settings, service: Service | None) -> dict[str,
         run_id=f"{service.shard.applier.incarnation:020x}{os.getpid():020x}"[-40:],
         cluster=service.shard.cluster or status.get("cluster", 0),
         incarnation=service.shard.applier.incarnation,
-        uptime_seconds=int(time.monotonic() - service.born),
+        uptime_seconds=int(service.system.monotonic() - service.born),
         connected_clients=len(service.front.clients),
         clients_max=service.front.clients_max,
         waiting_clients=service.waits.count_parked(),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import time
 from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
@@ -29,6 +28,7 @@ from pyraft_fast.serving.process.exposed import refuse_stranger
 from pyraft_fast.serving.process.grouping import Grouping
 from pyraft_fast.serving.process.outage import Outage
 from pyraft_fast.serving.process.stopping import Stopping, refusal
+from pyraft_fast.serving.process.system import OS, ServingSystem
 from pyraft_fast.serving.replica.readiness import Readiness
 from pyraft_fast.serving.replica.roles import REMOVED
 from pyraft_fast.serving.replica.row import UNLIMITED, Row, fail
@@ -54,10 +54,21 @@ class Service:
         callbacks: Callbacks,
         loop: asyncio.AbstractEventLoop,
         spawn: Spawn,
+        system: ServingSystem = OS,
     ) -> None:
-        self.host, self.settings, self.loop = host, settings, loop
+        self.host, self.settings, self.loop, self.system = host, settings, loop, system
         commands = connection_commands.COMMANDS
-        shard = self.shard = Shard(host, settings, callbacks, loop, spawn, commands, self)
+        shard = self.shard = Shard(
+            host,
+            settings,
+            callbacks,
+            loop,
+            spawn,
+            commands,
+            self,
+            system,
+            system.make_snapshot_writer,
+        )
         front = self.front = Front(loop, shard.rows, shard.reader, shard.settle_soon)
         self.readiness = Readiness(shard)
         self.door = Door(shard, self.readiness)
@@ -79,7 +90,7 @@ class Service:
         self._is_removed = False
         self._outage = Outage(host, settings)
         self.status: dict[str, Any] = {}
-        self.born = time.monotonic()
+        self.born = system.monotonic()
         self.stopped = Future(("stop",))
         self.all_stop = False  # the whole cluster is stopping
         self.ports: Ports | None = None
@@ -118,7 +129,10 @@ class Service:
         """The data are loaded for the first time, so clients may connect."""
         self.door.begin()
         try:
-            self.ports = Ports(self.loop, self.front, self.settings, self._listener, self._others)
+            self.ports = Ports(
+                self.loop, self.front, self.settings, self._listener, self._others,
+                self.system.make_client_port,
+            )  # fmt: skip
         except ConfigError as error:  # a file has changed since the node began to start
             self.shard.fail(str(error), 1)
         else:

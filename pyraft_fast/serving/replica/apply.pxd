@@ -9,6 +9,7 @@ from pyraft_fast.serving.replica.timing cimport Stopwatch, Tally
 
 
 cdef class Applier:
+    cdef public object _system
     cdef public object _host
     cdef public object _rows
     cdef public Stopwatch _stopwatch

@@ -7,8 +7,6 @@ the data.
 
 from __future__ import annotations
 
-import os
-import time
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
@@ -18,6 +16,7 @@ from pyraft_fast._digest import Noted
 from pyraft_fast._entry import KIND_COMMANDS, Commands, Header, header
 from pyraft_fast._system import monotonic_ns, tick_ns
 from pyraft_fast.errors import InvariantError, RaftException, check
+from pyraft_fast.link.system import OS, System
 from pyraft_fast.serving.divergence.outcomes import OutcomeLog
 from pyraft_fast.serving.divergence.running_digest import OFF, Track
 from pyraft_fast.serving.host import Host
@@ -76,7 +75,9 @@ class Applier:
         track: Track | None = None,
         foreign: dict[str, Meaning] | None = None,
         has_new_others: Callable[[], bool] | None = None,
+        system: System = OS,
     ) -> None:
+        self._system = system
         self._host = host
         self._rows = rows
         self._stopwatch: Stopwatch = rows.stopwatch
@@ -124,12 +125,12 @@ class Applier:
         long, to avoid falling behind. We never yield in digest mode `all`, where other nodes wait
         for us.
         """
-        began = now = time.monotonic()
+        began = now = self._system.monotonic()
         if began >= self._runs_until:
             waited_for = self._dirty or not (self._proposer.idle and self._read_queue.idle)
             if not waited_for and self._track.every != 1:
-                os.sched_yield()
-                now = time.monotonic()
+                self._system.yield_cpu()
+                now = self._system.monotonic()
             self._runs_until = now + max(RUN_SECONDS, now - began)
 
     @property
@@ -448,13 +449,13 @@ class Applier:
         Raises StorageError if the file cannot be read. The data are unusable after that.
         """
         store, lock = self._host.store, self._host.data_lock
-        meta = read_meta(path)
+        meta = read_meta(path, self._system.disk)
         with lock:
             store.clear()
             store.begin(meta.time_ms)
         slice_: list[Item] = []
         length = 0
-        for item in items_in_steps(path, PLAIN):
+        for item in items_in_steps(path, PLAIN, self._system.disk):
             if item is None:
                 yield
                 continue

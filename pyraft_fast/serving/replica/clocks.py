@@ -12,10 +12,10 @@ for at most WAIT_SECONDS.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable, Mapping
 from typing import Any, Final, Protocol
 
+from pyraft_fast.link.system import OS, System
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.upgrades.versions import Versions
 
@@ -51,7 +51,10 @@ class ClockOwner(Protocol):
 class Clocks:
     """This node's view of the cluster's time. Loop thread only."""
 
-    def __init__(self, host: Host, loop: asyncio.AbstractEventLoop, owner: ClockOwner) -> None:
+    def __init__(
+        self, host: Host, loop: asyncio.AbstractEventLoop, owner: ClockOwner, system: System = OS
+    ) -> None:
+        self._steady_ms = system.steady_ms
         self._host = host
         self._loop = loop
         self._owner = owner
@@ -68,7 +71,7 @@ class Clocks:
         """Estimate the current time of the log's clock."""
         if self._steady_to_log_ms is None:
             return self._host.store.now_ms
-        return steady_ms() + self._steady_to_log_ms
+        return self._steady_ms() + self._steady_to_log_ms
 
     def role_changed(self, leads: bool, serves: bool) -> None:
         """A new leader must establish the time before it serves."""
@@ -159,8 +162,3 @@ class Clocks:
         """How far this machine's clock is ahead of the cluster's time."""
         ahead = 0 if self.shift_ms is None else self.shift_ms - self._host.store.shift_ms
         return ahead if ahead < UNTOLD_MS else 0
-
-
-def steady_ms() -> int:
-    """Monotonic milliseconds that keep counting while the machine is suspended."""
-    return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000

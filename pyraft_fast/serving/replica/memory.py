@@ -9,11 +9,11 @@ clients; it still has to apply the writes of other nodes, and logs a warning abo
 from __future__ import annotations
 
 import asyncio
-import time
 from typing import Any, Final
 
 from pyraft_fast._memory import Uses
 from pyraft_fast.limits import MIB
+from pyraft_fast.link.system import System
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.replica.evicting import Evicting
 from pyraft_fast.serving.replica.fill import Fill
@@ -46,7 +46,9 @@ class Memory:
         settings: Settings,
         evicting: Evicting,
         versions: Versions,
+        system: System,
     ) -> None:
+        self._system = system
         self._host = host
         self._loop = loop
         self._settings = settings
@@ -84,9 +86,9 @@ class Memory:
         self._note_uses()
         limit, share = self._settings.memory_bytes_max, 0.0
         if limit:
-            began = time.thread_time()
+            began = self._system.cpu_seconds()
             self.used_bytes = self._footprint.used_bytes()
-            self._cost_seconds = time.thread_time() - began
+            self._cost_seconds = self._system.cpu_seconds() - began
             share = self.used_bytes / limit
             pause = LOOK_SECONDS_NEAR if share > NEAR else LOOK_SECONDS
             self._look_in(max(pause, self._cost_seconds / LOOK_SHARE_MAX))
@@ -151,10 +153,10 @@ class Memory:
         how = Policy.of(self._settings.eviction).how if self._evicts else ""
         uses = None
         if how in TICKS_PER_SECOND:
-            now = int(time.monotonic() * TICKS_PER_SECOND[how]) + 1
+            now = int(self._system.monotonic() * TICKS_PER_SECOND[how]) + 1
             uses = self.uses
             if uses is None or uses.counts != (how == "lfu"):
-                uses = Uses(how == "lfu", now, time.time_ns())
+                uses = Uses(how == "lfu", now, self._system.wall_ms())
             uses.now = now
             uses.fit(self._host.store.databases.count_keys())
         if uses is not self.uses:

@@ -17,12 +17,12 @@ from __future__ import annotations
 
 import asyncio
 import heapq
-import time
 from collections.abc import Callable
 from functools import partial
 from typing import Final, Protocol
 
 from pyraft_fast.errors import ClusterDown, RaftException
+from pyraft_fast.link.system import OS, System
 from pyraft_fast.read_level import (
     LEASE,
     LEVELS,
@@ -110,6 +110,7 @@ class ReadQueue:
         dirty: list[Origin],
         default: str,
         arm: Callable[[], None],
+        system: System = OS,
     ) -> None:
         self._loop = loop
         self._sink = sink
@@ -119,7 +120,7 @@ class ReadQueue:
         self.round_times = Times()
         self.serving = False
         self.clock_ms = 0  # the newest cluster time that matches the applied data
-        self.steady_ns: Callable[[], int] = partial(time.clock_gettime_ns, time.CLOCK_BOOTTIME)
+        self.steady_ns = system.steady_ns
         self.fresh_ns = NEVER_NS  # when the newest confirmed round was asked for
         self.linearizable = Rounds(LINEARIZABLE, self._begin)
         self.lease = Rounds(LEASE, self._begin)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -19,6 +18,7 @@ from pyraft_fast.errors import ClusterDown, RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.limits import MIB
 from pyraft_fast.link.pipe import Ready, RoleFact
+from pyraft_fast.link.system import System
 from pyraft_fast.serving.callbacks import Callbacks
 from pyraft_fast.serving.divergence.guard import Guard
 from pyraft_fast.serving.divergence.outcomes import OutcomeLog
@@ -39,6 +39,7 @@ from pyraft_fast.serving.replica.roles import NO_ROLE, callbacks_of, line_of, sh
 from pyraft_fast.serving.replica.rounds import Barrier
 from pyraft_fast.serving.replica.rows import Rows
 from pyraft_fast.serving.snapshots.saving import Saving
+from pyraft_fast.serving.snapshots.snapshot import SnapshotWriter
 from pyraft_fast.serving.soon import Soon
 from pyraft_fast.serving.upgrades import standstill
 from pyraft_fast.serving.upgrades.agreeing import Program
@@ -90,7 +91,10 @@ class Shard(VersionOwner):
         spawn: Spawn,
         about_connections: Commands,
         owner: Owner,
+        system: System,
+        make_snapshot_writer: Callable[..., SnapshotWriter],
     ) -> None:
+        self.system = system
         self.host = host
         self.settings = settings
         self.loop = loop
@@ -103,28 +107,30 @@ class Shard(VersionOwner):
         self._attends = False  # consensus knows that clients wait for what others write
         self._drain_soon, self.settle_soon = Soon(loop, self.drain), Soon(loop, self.settle)
         self._chores_soon = Soon(loop, self._do_chores, CHORE_PAUSE_SECONDS)
-        self.versions = Versions(host, loop, self, settings.folder)
+        self.versions = Versions(host, loop, self, settings.folder, system.disk)
         self.versions.accepts_changes = settings.accept_changes
         self.versions.databases = settings.databases
         self.rows = Rows(host, self.versions, about_connections)
         host.store.changes.choose_events(settings.notify_events)
         self.proposer = Proposer(loop, self.dirty, owner.resume, self.arm)
-        self.read_queue = ReadQueue(loop, self, self.dirty, settings.reads, self.arm)
+        self.read_queue = ReadQueue(loop, self, self.dirty, settings.reads, self.arm, system)
         self.reader = Reader(host, self.proposer, self.read_queue, self.rows.stopwatch)
         self.guard = Guard(host, settings.digests, loop, self, settings.folder)
-        self.outcomes = OutcomeLog(host, loop, settings, self.versions)
+        self.outcomes = OutcomeLog(host, loop, settings, self.versions, system.disk)
         self.reader.holder = self.guard.holder
         self.applier = Applier(
             host, self.rows, self.proposer, self.read_queue, self.dirty, self._membership,
-            self.guard.track, self.versions.foreign, lambda: self.versions.has_new_others,
+            self.guard.track, self.versions.foreign, lambda: self.versions.has_new_others, system,
         )  # fmt: skip
         host.store.databases.once = Once(host.store, self.applier.carry)
         self.standstill = standstill.Standstill(host, loop, self.versions, self)
-        self.clocks = clocks.Clocks(host, loop, self)
+        self.clocks = clocks.Clocks(host, loop, self, system)
         self.expiry = Expiry(loop, host.store, self.proposer, self.clocks.now_ms)
-        evicting = Evicting(host.store, self.proposer, self.versions.need, time.time_ns())
-        self.memory = Memory(host, loop, settings, evicting, self.versions)
-        self.saving = Saving(loop, settings, host.store, self.rows, self.applier, self)
+        evicting = Evicting(host.store, self.proposer, self.versions.need, system.wall_ms())
+        self.memory = Memory(host, loop, settings, evicting, self.versions, system)
+        self.saving = Saving(
+            loop, settings, host.store, self.rows, self.applier, self, system, make_snapshot_writer
+        )
         self.census = Census(loop, host.store.channels, self._census_peers, self.send_note)
         host.store.channels.census = self.census
         self.requests = Requests(loop, self.arm)
@@ -134,7 +140,7 @@ class Shard(VersionOwner):
         self.consensus: Consensus | None = None
         self.role = self._said = NO_ROLE
         self.cluster = 0
-        self.started_ms = time.time_ns() // 1_000_000
+        self.started_ms = system.wall_ms()
         self.started = Future(("start",))
         self.is_current = False  # it has caught up with the log since its data were replaced
         self._barrier: Barrier | None = None
@@ -307,7 +313,7 @@ class Shard(VersionOwner):
 
     def note(self, text: str) -> None:
         """Record an event for the status page. `text` must not contain keys or values."""
-        self.recent.append((time.time(), text))
+        self.recent.append((self.system.wall_ms() / 1000, text))
 
     def fail(self, text: str, status: int) -> None:
         """Stop the node with an error. Only the first call counts."""
@@ -425,10 +431,10 @@ class Shard(VersionOwner):
         """Take and apply records for at most a time slice, then answer."""
         if not self._is_whole or (self.standstill and not self.standstill.is_fetching):
             return  # `drain` is called again after the load or standstill
-        until = time.monotonic() + SLICE_SECONDS
+        until = self.system.monotonic() + SLICE_SECONDS
         try:
             while self.consensus is not None and self._drain_some(self.consensus):
-                if time.monotonic() > until:
+                if self.system.monotonic() > until:
                     self._drain_soon()
                     break
         except Exception as error:
@@ -531,10 +537,10 @@ class Shard(VersionOwner):
         loading, then = self._loading, self._after_load
         if loading is None or then is None:
             return
-        until = time.monotonic() + SLICE_SECONDS
+        until = self.system.monotonic() + SLICE_SECONDS
         try:
             for _ in loading:
-                if time.monotonic() > until:
+                if self.system.monotonic() > until:
                     self.loop.call_soon(self._load_step)
                     return
         except Exception as error:  # half a snapshot must never be served

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
+from collections.abc import Callable
 from typing import Final, Protocol
 
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
+from pyraft_fast.link.system import System
 from pyraft_fast.serving.replica.apply import Applier
 from pyraft_fast.serving.replica.rows import Rows
 from pyraft_fast.serving.snapshots.backups import Backups
@@ -42,14 +43,17 @@ class Saving:
         rows: Rows,
         applier: Applier,
         owner: SnapshotOwner,
+        system: System,
+        make_writer: Callable[..., SnapshotWriter],
     ) -> None:
+        self._system = system
         self._loop = loop
         self._settings = settings
         self._store = store
         self._rows = rows
         self._applier = applier
         self._owner = owner
-        self.writer = SnapshotWriter(loop, settings.folder, settings.nid, self._taken)
+        self.writer = make_writer(loop, settings.folder, settings.nid, self._taken)
         self.backups = Backups(loop, self.want)
         self.index = 0  # the last entry in the newest snapshot
         self.seconds = 0  # when this process last wrote a snapshot
@@ -100,7 +104,7 @@ class Saving:
     def _taken(self, path: str, index: int, term: int) -> None:
         self._applier.discount(*self._inside)
         self.known(index)
-        self.seconds = int(time.time())
+        self.seconds = self._system.wall_ms() // 1000
         logger.debug("snapshot of entry %d written to %s", index, path)
         self._owner.snapshot_taken(path, index, term)
 

@@ -37,6 +37,7 @@ from pyraft_fast.serving.upgrades.agreeing import (
 )
 from pyraft_fast.serving.upgrades.programs import Function, Functions, lacking
 from pyraft_fast.storage import names
+from pyraft_fast.storage.disk import OS_DISK, Disk
 from pyraft_fast.storage.small import read_small, write_small
 from pyraft_fast.worker.acl.users import DELETE as DELETE_USERS
 from pyraft_fast.worker.acl.users import SET as SET_USER
@@ -131,8 +132,14 @@ class Versions:
     """One node's side of the agreement. Loop thread only, except for `changed`."""
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, owner: VersionOwner, folder: str
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        owner: VersionOwner,
+        folder: str,
+        disk: Disk = OS_DISK,
     ) -> None:
+        self._disk = disk
         self.host = host
         self._path = names.joined(folder, names.program_name(host.nid))
         self._cluster = 0
@@ -173,7 +180,7 @@ class Versions:
     def begin(self, cluster: int) -> None:
         """Load the record of which program has run this cluster's log."""
         self._cluster = cluster
-        match read_small(self._path):
+        match read_small(self._path, self._disk):
             case [int(noted), dict(commands)] if noted == cluster != 0:
                 with contextlib.suppress(TypeError, ValueError):
                     said = {str(name): read_value(value) for name, value in commands.items()}
@@ -188,7 +195,7 @@ class Versions:
         if self.host.store.level == 1 and self._cluster and new.keys() - self._before.keys():
             self._before = {**new, **self._before}
             said = {name: plain_value(one) for name, one in self._before.items()}
-            write_small(self._path, [self._cluster, said])
+            write_small(self._path, [self._cluster, said], self._disk)
 
     def forget_before(self) -> None:
         """Run the log with the current program, as the other nodes' older release does."""
