@@ -21,7 +21,8 @@ from pyraft_fast.errors import ConfigError, RaftException, StartError, StorageEr
 GC_THRESHOLDS = (20_000, 50, 100)  # one pipeline creates thousands of lists and tuples
 USAGE = """\
 %(prog)s COMMAND [...]    run a command; each has its own --help
-       %(prog)s [FLAG ...]       start a node (on 127.0.0.1:5010, unless -a says otherwise)"""
+       %(prog)s [FLAG ...]       start a node (on 127.0.0.1:5010, unless -a says otherwise)
+       %(prog)s FILE [FLAG ...]  start a node from a configuration file, such as redis.conf"""
 DESCRIPTION = """\
 A replicated, linearizable state machine that speaks the Redis protocol.
 
@@ -73,10 +74,9 @@ def run_node(argv: Sequence[str]) -> int:
         allow_abbrev=False,
         advice=REDIS_FLAGS,
     )
-    # A member of a cluster must say where it is. A later -a overrides the default.
-    is_member = any(word.startswith("-e") for word in argv)
-    words = join_lists(argv)
-    args = parse_default_args(parser, words if is_member else ["-a", LOCAL_ADDRESS, *words])
+    parser.set_defaults(raft_default_address=LOCAL_ADDRESS)
+    has_file = bool(argv) and not argv[0].startswith("-")
+    args = parse_default_args(parser, join_lists(["--config", *argv] if has_file else argv))
     if args.raft_group_count > 1 and args.raft_group_number is None:
         from pyraft_fast.sharding.launcher import launch
 
@@ -216,8 +216,6 @@ def _no_command(word: str) -> ConfigError:
         return ConfigError("an address is not a command; try `pyraft-fast status ADDRESS`")
     if word.endswith(".py"):
         hint = f"; to run a cluster of this program, use `pyraft-fast dev {word}`"
-    elif word.endswith(".conf"):
-        hint = "; a node reads no configuration file, so give its settings as flags (see --help)"
     elif re.fullmatch(r"([\w.]*:)?\d+", word):
         hint = f"; to start a node there, use -a, as in -a {LOCAL_ADDRESS}"
     elif word in SYNONYMS:
@@ -228,6 +226,13 @@ def _no_command(word: str) -> ConfigError:
     return ConfigError(f"{word!r} is not a command{hint}")
 
 
+def _is_configuration(word: str) -> bool:
+    """Whether a first argument that is no command names a configuration file."""
+    if word.endswith(".py") or "://" in word or os.path.isdir(word):
+        return False
+    return word.endswith(".conf") or os.sep in word or os.path.exists(word)
+
+
 def main(argv: Sequence[str] | None = None) -> int:
     """Entry point of the console script; returns the exit status."""
     words = list(sys.argv[1:] if argv is None else argv)
@@ -236,7 +241,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             words = [*words[1:2], "--help"]
         if words and words[0] in COMMANDS:
             return COMMANDS[words[0]](words[1:])
-        if words and not words[0].startswith("-"):
+        if words and not words[0].startswith("-") and not _is_configuration(words[0]):
             raise _no_command(words[0])
         return run_node(words)
     except RaftException as error:

@@ -83,6 +83,4 @@ class Parser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Print the message, and exit with status 2."""
-        if message.endswith("are required: -a"):
-            message = "give the node an address, as in -a 127.0.0.1:5010"
         self.exit(2, f"{self.prog}: {message}" + ("\n" if "?" in message else " (see --help)\n"))

@@ -19,7 +19,7 @@ import os
 import shlex
 import socket
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from types import ModuleType
 from typing import Any
@@ -41,17 +41,20 @@ from pyraft_fast.common import (
     bytes_to_str,
     intcast,
 )
+from pyraft_fast.configuration import directives
 from pyraft_fast.deferred import DeferredNode
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.flags import REDIS_FLAGS, Parser
+from pyraft_fast.flags import LOCAL_ADDRESS, REDIS_FLAGS, Parser
 from pyraft_fast.limits import MIB
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.node import RaftNode
 from pyraft_fast.passwords import trim
 from pyraft_fast.settings import SETTINGS, Setting, Settings
+from pyraft_fast.sharding.siblings import is_launched
 from pyraft_fast.storage import names
 from pyraft_fast.storage.manifest import forget_log
 from pyraft_fast.version import VERSION
+from pyraft_fast.worker.admin.log_level import LEVELS as LOG_LEVELS
 from pyraft_fast.worker.idle import idle
 from pyraft_fast.worker.versions import version
 
@@ -77,13 +80,6 @@ __all__ = [
     "version",
 ]
 
-LOG_LEVELS = {
-    "debug": logging.DEBUG,
-    "info": logging.INFO,
-    "warning": logging.WARNING,
-    "error": logging.ERROR,
-    "fatal": logging.CRITICAL,
-}
 # Settings that have another name in the parsed arguments. Programs may have a --password-file.
 ATTRIBUTES = {"password": "requirepass", "password_file": "requirepass_file"}
 ATTRIBUTES |= {name: f"raft_{name}" for name in ("group_count", "group_number", "group_seeds")}
@@ -96,7 +92,7 @@ VARIABLES = {
 # The sections of --help, and how the flags in each begin. The last one takes all other flags.
 SECTIONS = {
     "the node and its cluster": ("-i", "-a", "-e", "-o", "-l", "--dir", "--bind", "--expect",
-                                 "--observer", "--replace-"),
+                                 "--observer", "--replace-", "--config"),
     "consistency and timing": ("--reads", "--fsync", "--digests", "--heartbeat-", "--election-",
                                "--log-max"),
     "clients and memory": ("--timeout", "--max", "--notify-", "--databases", "--sentinel-"),
@@ -122,8 +118,17 @@ def _own_nid(addr: str, folder: str) -> str:
     return addr
 
 
+class _Store(argparse.Action):
+    """Stores a flag's value, and notes that it was given, so that it overrides the file."""
+
+    def __call__(self, parser: Any, args: argparse.Namespace, value: Any, flag: Any = None) -> None:
+        value = True if self.nargs == 0 else value
+        setattr(args, self.dest, value)
+        args.raft_given = {**args.raft_given, self.const or self.dest: value}
+
+
 def add_default_flags(parser: argparse.ArgumentParser) -> None:
-    """Add a flag for each setting, and the flags for backups, logging and the version.
+    """Add a flag for each setting, and those for a file, backups, logging and the version.
 
     A program that already uses a flag for something else keeps it. The setting is then listed in
     `left_out` of the parsed arguments.
@@ -135,6 +140,13 @@ def add_default_flags(parser: argparse.ArgumentParser) -> None:
                   if flag.startswith(one))  # fmt: skip
         return groups[max(starts)[1]]
 
+    with contextlib.suppress(argparse.ArgumentError):  # the program has one of its own
+        section("--config").add_argument(
+            "--config",
+            dest="raft_config",
+            metavar="FILE",
+            help="read settings from a file like redis.conf; flags override it",
+        )
     left_out = []
     for name, setting in SETTINGS.items():
         try:
@@ -145,19 +157,24 @@ def add_default_flags(parser: argparse.ArgumentParser) -> None:
             left_out.append(name)
     section("-l").add_argument(
         "-l",
+        action=_Store,
         dest="load",
         metavar="FILE",
         help="start a new cluster from this backup; ignored by nodes that already have files",
     )
     section("-loglevel").add_argument(
         "-loglevel",
+        action=_Store,
         choices=list(LOG_LEVELS),
         default="info",
         metavar="LEVEL",
-        help=f"{', '.join(LOG_LEVELS)} (default: info)",
+        help="debug, info, warning, error, fatal, or one of Redis' levels (default: info)",
     )
     section("-logfile").add_argument(
-        "-logfile", metavar="FILE", help="also log to this file (keeps 10 files of 1 MiB)"
+        "-logfile",
+        action=_Store,
+        metavar="FILE",
+        help="also log to this file (keeps 10 files of 1 MiB)",
     )
     section("--version").add_argument(
         "--version",
@@ -165,12 +182,14 @@ def add_default_flags(parser: argparse.ArgumentParser) -> None:
         version=f"pyraft-fast {VERSION}",
         help="print the version",
     )
-    parser.set_defaults(left_out=left_out)
+    parser.set_defaults(left_out=left_out, raft_config=None, raft_given={}, raft_configured={})
 
 
 def _add_flag(own: Any, name: str, setting: Setting) -> None:
     if not setting.value:
-        own.add_argument(setting.flag, dest=name, action="store_true", help=setting.help)
+        own.add_argument(
+            setting.flag, dest=name, action=_Store, nargs=0, default=False, help=setting.help
+        )
         return
 
     def read(text: str) -> Any:
@@ -185,7 +204,8 @@ def _add_flag(own: Any, name: str, setting: Setting) -> None:
     own.add_argument(
         setting.flag,
         dest=ATTRIBUTES.get(name, name),
-        required=name == "addr",
+        action=_Store,
+        const=name,
         type=read,
         default=default,
         metavar=setting.value,
@@ -203,23 +223,20 @@ def parse_default_args(
     """
     add_default_flags(parser)
     args = parser.parse_args(argv)
-    args.ensemble_map = parse_ensemble(args.ensemble)
-    if args.nid is None:
-        args.nid = _own_nid(args.addr, args.folder)
-    elif args.nid == "HOSTNAME":
-        args.nid = socket.gethostname()
     try:
-        checked = Settings(args.nid, args.addr, args.ensemble_map, **settings_of(args))
+        checked, warnings = _complete(args)
     except ConfigError as error:
         parser.error(str(error))
     # Read password files only once: they may be pipes, as with <(vault read ...).
     if checked.password_file:
-        args.requirepass, args.requirepass_file = checked.password, None
+        _put(args, {"password": checked.password, "password_file": None})
     if checked.tls_key_pass_file:
-        args.tls_key_file_pass, args.tls_key_pass_file = checked.tls_key_file_pass, None
+        _put(args, {"tls_key_file_pass": checked.tls_key_file_pass, "tls_key_pass_file": None})
     shares_output = getattr(args, "raft_group_count", 1) > 1  # with the nodes of other groups
     group = getattr(args, "raft_group_number", None) if shares_output else None
     configure_logging(args.loglevel, args.logfile, group)
+    for warning in () if is_launched() else warnings:  # the launcher has logged them
+        logging.getLogger(__name__).warning("%s: %s", args.raft_config, warning)
     if isinstance(args.addr, GuessedAddress) and is_loopback(args.addr.rpartition(":")[0]):
         logging.getLogger(__name__).warning(
             "found no outward-facing address, so the node listens on %s, for this machine alone; "
@@ -229,6 +246,42 @@ def parse_default_args(
     _warn_of_neighbours(checked)
     args.addr = str(args.addr)
     return args
+
+
+def _complete(args: argparse.Namespace) -> tuple[Settings, list[str]]:
+    """Add the file's values and the defaults. Returns the settings, and warnings about the file.
+
+    Raises ConfigError.
+    """
+    file = None
+    if args.raft_config is not None:
+        file = directives.read_configuration(args.raft_config, args.raft_given)
+        _put(args, file.values)
+    if args.addr is None and not args.ensemble:  # a member of a cluster must say where it is
+        args.addr = getattr(args, "raft_default_address", None)
+    if args.addr is None:
+        raise ConfigError(f"give the node an address, as in -a {LOCAL_ADDRESS}")
+    args.ensemble_map = parse_ensemble(args.ensemble)
+    if args.nid is None:
+        args.nid = _own_nid(args.addr, args.folder)
+    elif args.nid == "HOSTNAME":
+        args.nid = socket.gethostname()
+    settings = Settings(args.nid, args.addr, args.ensemble_map, **settings_of(args))
+    if file is None:
+        return settings, []
+    if (secret := directives.protect_peer_port(file, settings)) is not None:
+        _put(args, {"cluster_secret": secret})
+    directives.warn_of_redis_data(file, settings)
+    return settings, file.warnings
+
+
+def _put(args: argparse.Namespace, values: Mapping[str, Any]) -> None:
+    """Store settings in the parsed arguments. Those without a flag of ours are kept apart."""
+    for name, value in values.items():
+        if name in args.left_out or name == "cluster_secret":
+            args.raft_configured = {**args.raft_configured, name: value}
+        else:
+            setattr(args, ATTRIBUTES.get(name, name), value)
 
 
 def _warn_of_neighbours(settings: Settings) -> None:
@@ -306,11 +359,12 @@ def configure_logging(level: str, file_name: str | None, group: int | None = Non
 
 
 def settings_of(args: argparse.Namespace) -> dict[str, Any]:
-    """Return the keyword arguments of RaftNode for the parsed flags and for `VARIABLES`."""
+    """Return the keyword arguments of RaftNode for the flags, their file and `VARIABLES`."""
     others = {"nid", "addr", "ensemble", *args.left_out}
     given = {
         name: getattr(args, ATTRIBUTES.get(name, name)) for name in SETTINGS if name not in others
     }
+    given |= args.raft_configured
     for variable, (name, file) in VARIABLES.items():
         if variable in os.environ and given.get(name) is None and given.get(file) is None:
             if not trim(os.environ[variable]):
@@ -382,6 +436,7 @@ def node_of(
         **settings_of(args),
     )  # fmt: skip
     node.args = args
+    node.settings.config_file = os.path.abspath(args.raft_config) if args.raft_config else ""
     if args.load:
         node.load(args.load)
         if node.settings.load and _is_own_snapshot(args.load, node.settings):

@@ -712,6 +712,7 @@ class Settings:
 
     # Internal
     load: str = field(default="", init=False)  # the backup that a new cluster starts from
+    config_file: str = field(default="", init=False)  # that the settings were read from
     alone_in_list: bool = field(default=False, init=False)  # -e listed only this node
     hints: dict[str, str] = field(default_factory=dict, init=False)  # worker/admin/parameters.py
     on_change: Callable[[], None] = field(default_factory=lambda: _nothing, init=False)

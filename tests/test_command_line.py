@@ -27,7 +27,7 @@ def said(words: str, capsys: pytest.CaptureFixture[str]) -> tuple[object, str]:
         ("stauts", "did you mean status?"),
         ("start", "did you mean dev?"),
         ("orders.py", "pyraft-fast dev orders.py"),
-        ("redis.conf", "reads no configuration file"),
+        ("redis.conf", "cannot read redis.conf: No such file"),
         ("redis://:sesame@host", "pyraft-fast status ADDRESS"),
         ("-a redis://:sesame", "not HOST:PORT"),
         ("--bind 127.0.0.1 -::1 host:1", "the port belongs in -a"),

@@ -27,6 +27,7 @@ LAW: dict[str, set[str]] = {
     "common": {"errors", "future"},
     "settings": {"errors", "limits", "address", "passwords", "read_level", "common"},
     "flags": {"settings"},
+    "configuration": GROUND | {"storage", "worker"},
     "compiled": set(),
     "security": {"errors", "limits", "passwords", "settings"},
     "core": {"errors", "limits", "compiled", "_entry", "_quorum", "_wire"},
@@ -65,7 +66,9 @@ LAW: dict[str, set[str]] = {
     | {"client", "future", "embedding", "log", "machines", "peer", "serving", "tasks", "worker"}
     | {"zookeeper"},
     "deferred": {"node"},
-    "raft": GROUND | {"common", "deferred", "flags", "machines", "node", "storage", "worker"},
+    "raft": GROUND
+    | {"common", "deferred", "flags", "machines", "node", "storage", "worker"}
+    | {"configuration", "sharding"},
     "log": GROUND | {"future", "storage", "_entry"},
     "resp": {"protocol"},
     "recover": GROUND | {"consensus", "flags", "sharding", "storage"},

@@ -69,6 +69,8 @@ def flags_of(args: argparse.Namespace, number: int) -> list[str]:
     """The flags that follow the given ones for a group, and override them. Raises ConfigError."""
     step, members = number * PORT_STEP, listed_members(args.ensemble_map)
     flags = {"--group": str(number), "-i": args.nid, "-a": shifted(args.addr, step)}
+    if args.bind:  # a file's default for it does not apply once -a is given
+        flags["--bind"] = args.bind
     if number:
         flags["--dir"] = folder_of(args.folder, number)
         flags["--group-seeds"] = ",".join([args.addr, *(address for _, address in members)])

@@ -51,6 +51,8 @@ def do_config(node: Any, words: Words) -> Any:
         node.reset_stats()
         return True
     if name == "REWRITE" and len(words) == 2:
+        if node.settings.config_file:
+            raise CommandError(f"a node does not rewrite {node.settings.config_file}; edit it")
         raise CommandError("The server is running without a config file")
     if name == "HELP" and len(words) == 2:
         return [Status(line) for line in HELP.splitlines()]

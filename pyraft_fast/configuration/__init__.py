@@ -1,0 +1,1 @@
+"""Configuration files in the syntax of redis.conf."""
