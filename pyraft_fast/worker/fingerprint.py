@@ -20,6 +20,7 @@ import sysconfig
 import zlib
 from collections.abc import Callable, Iterator
 from functools import lru_cache, partial
+from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any, Final
 
@@ -93,10 +94,21 @@ def _is_own(value: Any, home: str) -> bool:
 
 def is_program(module: str, home: str) -> bool:
     """Whether a module belongs to the program of package `home`, and not to a library."""
-    path = getattr(sys.modules.get(module), "__file__", None)
-    if path is None or package(module) == "pyraft_fast":
+    path = file_of(module)
+    if not path or package(module) == "pyraft_fast":
         return False
-    return package(module) == home or not str(path).startswith(_OTHERS)
+    return package(module) == home or not path.startswith(_OTHERS)
+
+
+def file_of(module: str) -> str:
+    """The file that a module was loaded from, or "".
+
+    Python deletes `__main__.__file__` after the script's last line, while a node may still be
+    starting in another thread. The loader keeps the path.
+    """
+    home = sys.modules.get(module)
+    loader = getattr(home, "__loader__", None)
+    return str(getattr(home, "__file__", None) or getattr(loader, "path", ""))
 
 
 @lru_cache(maxsize=256)
@@ -104,7 +116,11 @@ def module_tree(module: str) -> ast.Module | None:
     """Parse a module's source. It is read only once, because a deployment may replace the file."""
     home = sys.modules.get(module)
     try:
-        return None if home is None else ast.parse(inspect.getsource(home))
+        if home is None:
+            return None
+        if hasattr(home, "__file__") or not file_of(module).endswith(".py"):
+            return ast.parse(inspect.getsource(home))
+        return ast.parse(Path(file_of(module)).read_bytes())
     except (OSError, TypeError, SyntaxError, ValueError):
         return None
 
@@ -187,7 +203,7 @@ def _named(value: Any, tree: ast.AST) -> Iterator[Any]:
 
 
 def _has_source(module: ModuleType) -> bool:
-    path = str(getattr(module, "__file__", None) or "")
+    path = file_of(module.__name__)
     return path.endswith(".py") and not path.startswith(_OTHERS)
 
 

@@ -27,6 +27,7 @@ WAYS = {
     "run": "node.run()",
     "status": "sys.exit(node.run())",
     "thread": "threading.Thread(target=node.run).start()",
+    "late": "threading.Thread(target=lambda: (threading.main_thread().join(), node.run())).start()",
     "loop": "node.start()\nwhile not node.shutdown_flag: time.sleep(0.01)",
     "busy": "node.start(); node.join(); print('goes on')",
     "null": "logging.getLogger('pyraft_fast').addHandler(logging.NullHandler()); node.run()",

@@ -27,6 +27,7 @@ from pyraft_fast.machines.purity.values import (
     is_data,
     known,
 )
+from pyraft_fast.worker.fingerprint import file_of
 
 IMPORTS_MAX: Final = 20  # re-exports followed to find a name's module
 TEXT_CHARACTERS_MAX: Final = 50  # of an expression quoted in a message
@@ -70,7 +71,7 @@ class Lookup:
         self.uses: list[Use] = []  # to be read next
         self.known = vars(sys.modules[module])
         depth = module.count(".") + 1 + ("__path__" in self.known)
-        self.file = "/".join(str(self.known.get("__file__")).split("/")[-depth:])
+        self.file = "/".join(file_of(module).split("/")[-depth:])
         self.cells: dict[str, Any] = {}  # closure variables of the current function
         self.own: frozenset[str] | None = None  # its local names; None outside a function
         self.names: dict[str, Value] = {}  # what we know about them so far
