@@ -11,6 +11,7 @@ import re
 import sys
 from collections.abc import Mapping, Sequence
 from importlib.machinery import FileFinder, ModuleSpec, SourceFileLoader
+from pathlib import Path
 from types import ModuleType
 from typing import Final
 
@@ -18,27 +19,30 @@ COMPILED: Final = "PYRAFT_FAST_TEST_COMPILED"  # set: tests in this process use 
 LONG: Final = "PYRAFT_FAST_TEST_LONG"  # set: run the slow tests too, and all cases of the others
 SHIPPED_SIZES: Final = "PYRAFT_FAST_TEST_SHIPPED_SIZES"  # set: the simulator does not patch them
 
+ROOT: Final = Path(__file__).resolve().parents[1]
+BY_MYPYC: Final = {
+    *(ROOT / "pyraft_fast" / "core").glob("[!_]*.py"),
+    *map(ROOT.joinpath, re.findall(r'"(pyraft_fast/.*\.py)",', (ROOT / "setup.py").read_text())),
+}
+
 
 class Source(SourceFileLoader):
     """Loads a module from source, with the semantics that mypyc gives it.
 
     mypyc compiles `data.get(key)` to the plain `dict.get`, which neither records the access nor
-    unpacks the value. A source line that relies on this is marked `as it lies there`.
+    unpacks the value. The handlers rely on this, so their sources are rewritten in the same way.
     """
 
-    MARK: Final = b"  # as it lies there"
-    LIES: Final = re.compile(rb"(\S+)\.get\(key\)(?=%b)" % MARK)
+    GET: Final = re.compile(rb"((?:\w+\.)*\bdata)\.get\(")
 
     def path_stats(self, path: str) -> Mapping[str, float]:
-        if self.MARK in self.get_data(path, is_own=True):
+        if self.get_data(path) != super().get_data(path):
             raise OSError("no bytecode is kept: others would take it for that of the source")
         return super().path_stats(path)
 
-    def get_data(self, path: str, is_own: bool = False) -> bytes:
-        data = super().get_data(path)  # also called for bytecode, where the pattern would be slow
-        if is_own or self.MARK not in data:
-            return data
-        return self.LIES.sub(rb"dict.get(\1, key)", data)
+    def get_data(self, path: str) -> bytes:
+        data = super().get_data(path)
+        return self.GET.sub(rb"dict.get(\1, ", data) if Path(path) in BY_MYPYC else data
 
 
 class FromSources:

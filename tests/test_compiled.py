@@ -24,19 +24,11 @@ import pytest
 
 import tests
 from tests.samples import IS_LONG
+from tests.sources import nodes_of
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 SUFFIX: Final = sysconfig.get_config_var("EXT_SUFFIX")  # other Pythons may have built here too
-SOURCES: Final = sorted(
-    {
-        *(ROOT / "pyraft_fast" / "core").glob("*.py"),
-        *(
-            ROOT / name
-            for name in re.findall(r'"(pyraft_fast/.*\.py)",', (ROOT / "setup.py").read_text())
-        ),
-    }
-    - {ROOT / "pyraft_fast" / "core" / "__init__.py"}
-)
+SOURCES: Final = sorted(tests.BY_MYPYC)
 TYPED: Final = sorted((ROOT / "pyraft_fast").glob("*/**/*.pxd"))  # one per Cython module
 REPLACED: Final = (  # tests that lower limits or replace parts
     "tests/core/test_uncommitted.py::test_the_number_of_entries_is_bounded_too",
@@ -105,19 +97,18 @@ def test_make_compiles_anew_after_a_change_of_any_of_them() -> None:
     assert not compiled - {ROOT / name for name in made.stdout.split()}
 
 
-@pytest.mark.parametrize("path", SOURCES, ids=lambda path: path.stem)
-def test_nothing_is_compiled_that_would_do_something_else(path: Path) -> None:
+def test_nothing_is_compiled_that_would_do_something_else() -> None:
     """Guards against two mypyc pitfalls.
 
     An exception that asyncio throws into a compiled coroutine may not arrive. A variable assigned
     in a `try` has the assigned type in the `finally`, even if the assignment never ran.
     """
-    for node in ast.walk(ast.parse(path.read_text())):
-        assert not isinstance(node, ast.AsyncFunctionDef | ast.Await), f"line {node.lineno}"
+    for path, node in nodes_of(SOURCES):
+        assert not isinstance(node, ast.AsyncFunctionDef | ast.Await), f"{path}:{node.lineno}"
         if isinstance(node, ast.Try):
             assigned = {name.id for name in names(node.body) if isinstance(name.ctx, ast.Store)}
             used = {name.id for name in names(node.finalbody)}
-            assert not assigned & used, f"line {node.lineno}: {assigned & used}"
+            assert not assigned & used, f"{path}:{node.lineno}: {assigned & used}"
 
 
 def test_mypyc_reads_what_compiled_modules_import() -> None:
@@ -146,6 +137,18 @@ def test_tests_run_the_sources() -> None:
     assert connection.__file__.endswith(".py")
     assert driver.__file__.endswith(".py")
     assert raft.__file__.endswith(".py")
+
+
+def test_sources_get_packed_values_as_compiled_handlers_do() -> None:
+    from pyraft_fast.worker.data.store import Store
+
+    class Unpacking(dict):
+        def get(self, key):
+            raise AssertionError("compiled code would not come here")
+
+    store = Store()
+    store.data = Unpacking(key="value")
+    assert store.find("key") == "value"
 
 
 @pytest.mark.timeout(1300)

@@ -6,8 +6,6 @@ import re
 from collections import Counter
 from pathlib import Path
 
-import pytest
-
 ROOT = Path(__file__).resolve().parents[1]
 PACKAGE = ROOT / "pyraft_fast"
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.md")])
@@ -65,9 +63,9 @@ def missing_paths(page: Path) -> list[str]:
     return missing
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_links_and_source_paths_exist(page: Path) -> None:
-    assert broken_links(page) + missing_paths(page) == []
+def test_links_and_source_paths_exist() -> None:
+    found = {page.name: broken_links(page) + missing_paths(page) for page in PAGES}
+    assert not {name: wrong for name, wrong in found.items() if wrong}
 
 
 def test_the_readme_links_to_every_page() -> None:

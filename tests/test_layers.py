@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import subprocess
 import sys
 from collections.abc import Iterator
 from graphlib import CycleError, TopologicalSorter
@@ -10,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[1]
-PACKAGE = ROOT / "pyraft_fast"
+from tests import ROOT
+from tests.sources import PACKAGE, PYTHON, imports, nodes_of
+
 GROUND = {"errors", "limits", "version", "address", "passwords", "read_level", "settings"}
 CODECS = {path.stem for path in (ROOT / "ext").glob("*.pyx")}
 
@@ -131,40 +133,21 @@ BACKWARDS: dict[str, tuple[set[str], str]] = {
 SOCKETS: set[str] = {"socket", "socketserver", "ssl"}
 
 
-def modules() -> list[Path]:
-    return sorted(PACKAGE.rglob("*.py"))
-
-
 def room_of(path: Path) -> str:
     parts = path.relative_to(PACKAGE).with_suffix("").parts
     return parts[0]
 
 
-def imports(path: Path) -> Iterator[tuple[str, int]]:
-    for node in ast.walk(ast.parse(path.read_text())):
-        if isinstance(node, ast.Import):
-            for alias in node.names:
-                yield alias.name, node.lineno
-        elif isinstance(node, ast.ImportFrom):
-            assert node.level == 0, f"{path}:{node.lineno}: relative import"
-            if node.module == "pyraft_fast":
-                for alias in node.names:
-                    yield f"pyraft_fast.{alias.name}", node.lineno
-            elif node.module:
-                yield node.module, node.lineno
-
-
-@pytest.mark.parametrize("path", modules(), ids=lambda p: str(p.relative_to(PACKAGE)))
-def test_imports_follow_the_law(path: Path) -> None:
-    room = room_of(path)
-    assert room in LAW, f"{path} stands in no known room"
-    for name, line in imports(path):
-        if not name.startswith("pyraft_fast"):
-            continue
-        target = name.split(".")[1] if "." in name else "__init__"
-        if target in {room, "__init__"} and target == room:
-            continue
-        assert target in LAW[room], f"{path}:{line}: {room} may not import {target}"
+def test_imports_follow_the_law() -> None:
+    wrong = []
+    for path in PYTHON:
+        room = room_of(path)
+        assert room in LAW, f"{path} stands in no known room"
+        for name, line in imports(path):
+            target = name.split(".")[1] if "." in name else "__init__"
+            if name.startswith("pyraft_fast") and target != room and target not in LAW[room]:
+                wrong.append(f"{path}:{line}: {room} may not import {target}")
+    assert not wrong
 
 
 def name_of(path: Path) -> str:
@@ -172,14 +155,14 @@ def name_of(path: Path) -> str:
     return ".".join(part for part in parts if part != "__init__")
 
 
-NAMES = {name_of(path) for path in modules()}
+NAMES = {name_of(path) for path in PYTHON}
 
 
 def for_types_alone(path: Path) -> set[int]:
     """The lines that only a type checker sees."""
     return {
         line
-        for node in ast.walk(ast.parse(path.read_text()))
+        for _, node in nodes_of([path])
         if isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
         for line in range(node.body[0].lineno, (node.body[-1].end_lineno or 0) + 1)
     }
@@ -187,7 +170,7 @@ def for_types_alone(path: Path) -> set[int]:
 
 def arrows(path: Path) -> Iterator[tuple[str, int]]:
     """The modules of ours that a module imports, with line numbers."""
-    for node in ast.walk(ast.parse(path.read_text())):
+    for _, node in nodes_of([path]):
         if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("pyraft_fast"):
             room = (node.module or "").removeprefix("pyraft_fast").removeprefix(".")
             for alias in node.names:
@@ -197,7 +180,7 @@ def arrows(path: Path) -> Iterator[tuple[str, int]]:
 
 def test_modules_import_in_one_direction() -> None:
     paths = {
-        name_of(path): path for path in modules() if path.parent != PACKAGE or path.stem[0] != "_"
+        name_of(path): path for path in PYTHON if path.parent != PACKAGE or path.stem[0] != "_"
     }
     backwards = {(by, name) for name, (those, _) in BACKWARDS.items() for by in those}
     seen = set()
@@ -227,34 +210,37 @@ def test_a_shard_knows_neither_its_front_nor_sockets() -> None:
         assert not found, f"{name_of(path)} imports {found}: is it in the right folder?"
 
 
-@pytest.mark.parametrize(
-    "path", sorted((PACKAGE / "core").glob("*.py")), ids=lambda p: p.name
-)  # fmt: skip
-def test_the_rules_know_no_io_clock_or_dice(path: Path) -> None:
-    for name, line in imports(path):
-        top = name.split(".")[0]
-        if top != "pyraft_fast":
-            assert top in CORE_STDLIB, f"{path}:{line}: the core imports {name}"
+def test_the_rules_know_no_io_clock_or_dice() -> None:
+    for path in (PACKAGE / "core").glob("*.py"):
+        for name, line in imports(path):
+            top = name.split(".")[0]
+            assert top in {"pyraft_fast", *CORE_STDLIB}, f"{path}:{line}: the core imports {name}"
+
+
+def test_consensus_and_shards_take_their_clocks_from_a_system() -> None:
+    """A clock that the simulator cannot replace would make its runs differ from each other."""
+    paths = [*(PACKAGE / "consensus").glob("*.py"), *(PACKAGE / "serving" / "replica").glob("*.py")]
+    found = [path.name for path in paths if "time" in dict(imports(path))]
+    assert found == ["rescue.py"]  # a tool for stopped nodes
 
 
 def test_dice_are_only_typed_in_the_core() -> None:
     """The core may import `random` only to annotate the generator that it is given."""
     for path in (PACKAGE / "core").glob("*.py"):
-        for node in ast.walk(ast.parse(path.read_text())):
+        for _, node in nodes_of([path]):
             if not isinstance(node, ast.Attribute) or not isinstance(node.value, ast.Name):
                 continue
             if node.value.id == "random":
                 assert node.attr == "Random", f"{path}:{node.lineno}: random.{node.attr}"
 
 
-def test_every_module_imports_without_side_effects_on_logging() -> None:
-    import logging
-    import subprocess
-
+def test_importing_any_module_leaves_logging_alone() -> None:
+    names = sorted(name for name in NAMES if name and "__main__" not in name)
+    names.remove("bench.syncobj_driver")  # it needs a package that we do not depend on
     code = (
-        "import logging, pyraft_fast\n"
+        "import importlib, logging\n"
+        f"for name in {names}: importlib.import_module('pyraft_fast.' + name)\n"
         "assert not logging.getLogger().handlers\n"
         "assert not logging.getLogger('pyraft_fast').level\n"
     )
-    assert logging
     subprocess.run([sys.executable, "-c", code], check=True, cwd=ROOT)

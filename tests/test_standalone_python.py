@@ -6,7 +6,7 @@ import re
 import subprocess
 import sys
 
-from tests.test_tidy import CYTHON, PYTHON
+from tests.sources import CYTHON, PYTHON
 
 MISSING = re.compile(
     r"os\.(memfd_create|getrandom|copy_file_range)\(|os\.MFD_|fcntl\.F_\w*SEAL|socket\.TCP_NOTSENT"

@@ -9,56 +9,51 @@ import ast
 import re
 from pathlib import Path
 
-import pytest
+from tests import ROOT
+from tests.sources import CYTHON, PYTHON, nodes_of, tree_of
 
-ROOT = Path(__file__).resolve().parents[1]
 FUNCTION_LINES_MAX = 70
 LINE_CHARACTERS_MAX = 100
 PRINTING = {"cli.py", "proxy.py"}
 
-PYTHON = sorted((ROOT / "pyraft_fast").rglob("*.py"))
-CYTHON = sorted([*(ROOT / "ext").glob("*.p[xy][idx]"), *(ROOT / "pyraft_fast").rglob("*.pxd")])
-TESTS = sorted((ROOT / "tests").rglob("*.py"))
+
+def test_lines_are_short() -> None:
+    wrong = [
+        f"{path}:{number}"
+        for path in [*PYTHON, *CYTHON, *(ROOT / "tests").rglob("*.py")]
+        for number, line in enumerate(path.read_text().splitlines(), 1)
+        if len(line) > LINE_CHARACTERS_MAX or "\t" in line
+    ]
+    assert not wrong
 
 
-def name_of(path: Path) -> str:
-    return str(path.relative_to(ROOT))
+def bad_habit(path: Path, node: ast.AST) -> str:
+    match node:
+        case ast.FunctionDef() | ast.AsyncFunctionDef():
+            length = node.end_lineno - node.lineno + 1
+            return f"{node.name} has {length} lines" if length > FUNCTION_LINES_MAX else ""
+        case ast.Assert():
+            return "use errors.check"
+        case ast.ExceptHandler(type=None):
+            return "bare except"
+        case ast.Call(func=ast.Name(id="eval" | "exec")):
+            return "bytes never become code"
+        case ast.Call(func=ast.Name(id="print")) if path.name not in PRINTING:
+            return "use the logger"
+        case ast.Import() | ast.ImportFrom():
+            names = {getattr(node, "module", ""), *(alias.name for alias in node.names)}
+            return " ".join(names & {"*", "pickle", "marshal", "shelve"})
+    return ""
 
 
-@pytest.mark.parametrize("path", PYTHON + CYTHON + TESTS, ids=name_of)
-def test_lines_are_short(path: Path) -> None:
-    for number, line in enumerate(path.read_text().splitlines(), 1):
-        assert len(line) <= LINE_CHARACTERS_MAX, f"line {number}"
-        assert "\t" not in line, f"line {number}"
-
-
-@pytest.mark.parametrize("path", PYTHON, ids=name_of)
-def test_product_modules_have_good_habits(path: Path) -> None:
-    tree = ast.parse(path.read_text())
-    if path.stat().st_size:
-        assert ast.get_docstring(tree), "a module opens with what it decides"
-    for node in ast.walk(tree):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            length = (node.end_lineno or node.lineno) - node.lineno + 1
-            assert length <= FUNCTION_LINES_MAX, f"{node.name} has {length} lines"
-        assert not isinstance(node, ast.Assert), f"line {node.lineno}: use errors.check"
-        if isinstance(node, ast.ExceptHandler):
-            assert node.type is not None, f"line {node.lineno}: bare except"
-        if isinstance(node, ast.ImportFrom):
-            assert all(alias.name != "*" for alias in node.names), f"line {node.lineno}"
-        if isinstance(node, ast.Call) and isinstance(node.func, ast.Name):
-            assert node.func.id not in {"eval", "exec"}, f"line {node.lineno}"
-            if path.name not in PRINTING:
-                assert node.func.id != "print", f"line {node.lineno}: use the logger"
-        if isinstance(node, ast.Import | ast.ImportFrom):
-            names = [alias.name for alias in node.names] + [getattr(node, "module", "") or ""]
-            for banned in ("pickle", "marshal", "shelve"):
-                assert banned not in names, f"line {node.lineno}: {banned}"
+def test_product_modules_have_good_habits() -> None:
+    found = [(path, node, bad_habit(path, node)) for path, node in nodes_of(PYTHON)]
+    assert not [f"{path}:{node.lineno}: {habit}" for path, node, habit in found if habit]
 
 
 def public_definitions(path: Path) -> list[ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef]:
     kinds = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
-    found = [node for node in ast.parse(path.read_text()).body if isinstance(node, kinds)]
+    found = [node for node in tree_of(path).body if isinstance(node, kinds)]
     return [node for node in found if not (node.name.startswith("_") or is_overload(node))]
 
 
@@ -67,11 +62,17 @@ def is_overload(node: ast.AST) -> bool:
     return any(ast.unparse(one) == "overload" for one in getattr(node, "decorator_list", ()))
 
 
-@pytest.mark.parametrize("path", PYTHON, ids=name_of)
-def test_public_functions_and_classes_say_what_they_mean(path: Path) -> None:
-    for node in public_definitions(path):
-        said = ast.get_docstring(node) or any(map(is_record, node.decorator_list))
-        assert said, f"{node.name} has no docstring"
+def test_modules_and_public_definitions_have_docstrings() -> None:
+    missing = [
+        path for path in PYTHON if path.stat().st_size and not ast.get_docstring(tree_of(path))
+    ]
+    missing += [
+        f"{path}: {node.name}"
+        for path in PYTHON
+        for node in public_definitions(path)
+        if not (ast.get_docstring(node) or any(map(is_record, node.decorator_list)))
+    ]
+    assert not missing
 
 
 def is_record(decorator: ast.expr) -> bool:
@@ -85,13 +86,12 @@ def test_no_module_is_an_orphan() -> None:
     entries |= {"cas_node", "syncobj_driver"}  # programs that the benchmark starts
     entries |= {"plugin"}  # pytest imports it
     imported: set[str] = set()
-    for path in PYTHON:
-        for node in ast.walk(ast.parse(path.read_text())):
-            if isinstance(node, ast.Import):
-                imported.update(alias.name for alias in node.names)
-            elif isinstance(node, ast.ImportFrom) and node.module:
-                imported.add(node.module)
-                imported.update(f"{node.module}.{alias.name}" for alias in node.names)
+    for _, node in nodes_of(PYTHON):
+        if isinstance(node, ast.Import):
+            imported.update(alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom) and node.module:
+            imported.add(node.module)
+            imported.update(f"{node.module}.{alias.name}" for alias in node.names)
     for path in PYTHON:
         dotted = ".".join(path.relative_to(ROOT).with_suffix("").parts)
         assert path.stem in entries or dotted in imported, f"nothing imports {dotted}"

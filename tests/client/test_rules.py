@@ -21,7 +21,7 @@ from pyraft_fast.errors import (
     TryAgain,
     Uncertain,
 )
-from tests.test_layers import imports
+from tests.sources import imports
 
 ONE, TWO, THREE = (Address("127.0.0.1", 5000 + 10 * at) for at in (1, 2, 3))
 WRITE = Kind(is_write=True)

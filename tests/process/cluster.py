@@ -24,6 +24,7 @@ from typing import TypeVar
 
 import redis
 from redis.backoff import NoBackoff
+from redis.exceptions import ClusterDownError, TryAgainError
 from redis.retry import Retry
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -40,6 +41,7 @@ CLAIMS = os.open(
 )
 CLAIMED: deque[int] = deque()  # oldest first
 CLAIMED_MAX = 100  # more than any test needs, and few enough to leave ports for other runs
+PASSING_CODES = ("CLUSTERDOWN", "TRYAGAIN", "UNCERTAIN")
 T = TypeVar("T")
 
 
@@ -51,8 +53,9 @@ def eventually(
 ) -> T:
     """Poll until `condition` returns a true value, and return that value.
 
-    Redis and socket errors count as false, since a node may not be up yet. `what` describes the
-    condition in the failure message. If it is a function, it is called when the wait times out.
+    A node that is not up, or has no leader yet, counts as false. Any other error fails the test at
+    once. `what` describes the condition in the failure message. If it is a function, it is called
+    when the wait times out.
     """
     deadline = time.monotonic() + seconds
     last: object = None
@@ -63,11 +66,22 @@ def eventually(
                 return value
             last = value
         except (redis.RedisError, OSError, EOFError) as error:
+            if not is_passing(error):
+                raise
             last = error
         if time.monotonic() > deadline:
             said = what() if callable(what) else what
             raise AssertionError(f"not within {seconds} s: {said or condition} (last: {last!r})")
         time.sleep(poll_seconds)
+
+
+def is_passing(error: Exception) -> bool:
+    """Whether a healthy node may cause this error while it starts, stops or changes its leader."""
+    if isinstance(error, redis.AuthenticationError):
+        return False
+    if isinstance(error, (TryAgainError, ClusterDownError)):  # redis-py drops their code words
+        return True
+    return not isinstance(error, redis.ResponseError) or str(error).startswith(PASSING_CODES)
 
 
 def here(seconds: float) -> float:
