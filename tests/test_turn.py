@@ -191,12 +191,12 @@ def test_a_copy_of_an_entry_changes_nothing_and_a_gap_is_an_error() -> None:
 def test_reads_of_a_pipeline_all_count_in_their_group() -> None:
     world = World()
     commands = [["get", "ok"], ["ping"], ["sum", "ok"], ["get", "ok"]]
-    line, group = world.slots[0], world.group
+    line, group = world.slots[0], world.rounds.open
     assert line.run(commands) == 4
     assert (group.count, group.origins, line.waiting) == (3, [line], 3)
     world.turn_ends()
     assert line.run(commands) == 4
-    assert (group.count, world.group.count, line.waiting) == (3, 3, 6)
+    assert (group.count, world.rounds.open.count, line.waiting) == (3, 3, 6)
     world.confirm(0, False)
     world.settle()
     assert (line.waiting, line.answered, len(line.reads)) == (3, 3, 3)
@@ -213,16 +213,20 @@ def test_a_change_of_level_in_a_pipeline_counts_from_there() -> None:
     world = World()
     line = world.slots[0]
     assert line.run([["level", "ok", "2"], *[["get", "ok"]] * 6]) == 7
-    assert (world.group.count, line.waiting, line.answered) == (0, 0, 6)  # asked once, was fresh
-    world.levels[2].fresh = 0
+    assert (world.rounds.open.count, line.waiting, line.answered) == (
+        0,
+        0,
+        6,
+    )  # asked once, was fresh
+    world.levels[2].is_current = None
     assert line.run([["get", "ok"]] * 2) == 2
-    assert (world.group.count, line.waiting) == (2, 2)
+    assert (world.rounds.open.count, line.waiting) == (2, 2)
     assert line.run([["level", "ok", "1"], ["get", "ok"]]) == 0
     world.turn_ends()
     world.confirm(0, False)
     world.settle()
     assert line.run([["level", "ok", "1"], ["get", "ok"]]) == 2
-    assert (world.group.count, line.waiting) == (0, 0)
+    assert (world.rounds.open.count, line.waiting) == (0, 0)
 
 
 def test_a_refused_group_answers_with_its_error() -> None:
@@ -250,7 +254,7 @@ def test_reads_of_a_turn_are_in_one_group_with_each_origin_once_in_a_row() -> No
     assert (begun, group.origins, group.count) == ([group], [one, two, one], 4)
     assert rounds.take() is group
     other = rounds.open
-    one.level = rounds
+    one.level.rounds = rounds
     assert one.run([["get", "ok"], ["get", "ok"]]) == 2
     assert (begun, other.origins, other.count) == ([group, other], [one], 2)
 
@@ -313,7 +317,7 @@ def test_few_reads_ride_with_the_write_before_them() -> None:
     words = [["set", "ok"], *[["get", "ok"]] * most]
     assert world.slots[0].run(words) == len(words)
     assert len(world.proposer.open.ops) == len(words)
-    assert (world.group.count, world.slots[0].rides) == (0, most)
+    assert (world.rounds.open.count, world.slots[0].rides) == (0, most)
 
 
 def test_who_still_reads_becomes_dirty_once_when_a_group_is_confirmed() -> None:
@@ -321,7 +325,7 @@ def test_who_still_reads_becomes_dirty_once_when_a_group_is_confirmed() -> None:
     one, two, three = world.slots
     for line in (one, three):
         line.run([["get", "ok"]])
-    group = world.group
+    group = world.rounds.open
     group.origins[:] = [one, two, one, three]  # two was answered in another way
     three.wake([])
     dirty: list[Any] = []

@@ -16,6 +16,7 @@ from typing import Any
 from pyraft_fast import _entry
 from pyraft_fast.errors import ClusterDown, CommandError, TryAgain, Uncertain
 from pyraft_fast.future import Future
+from pyraft_fast.read_level import ReadLevel
 from pyraft_fast.serving.clients.connection import Connection
 from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.transactions import Transaction, discard
@@ -23,7 +24,7 @@ from pyraft_fast.serving.replica.apply import Applier
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import Proposer
 from pyraft_fast.serving.replica.reader import Reader
-from pyraft_fast.serving.replica.rounds import ReadGroup
+from pyraft_fast.serving.replica.rounds import Level, ReadGroup, Rounds
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.serving.replica.timing import Stopwatch, Tally
 from pyraft_fast.worker.gate import Gate
@@ -124,22 +125,15 @@ class Transport:
         return True
 
 
-class Level:
-    """Reads share the open group, except that `fresh` of them may run at once."""
+class Allowance:
+    """Lets `left` reads run without a round."""
 
-    def __init__(self, world: World, fresh: int) -> None:
-        self.world = world
-        self.fresh = fresh
+    def __init__(self, left: int) -> None:
+        self.left = left
 
-    def join(self, origin: Any) -> Any:
-        if self.fresh:
-            self.fresh -= 1
-            return self.world.local
-        group = self.world.group
-        if not group.origins or group.origins[-1] is not origin:
-            group.origins.append(origin)
-        group.count += 1
-        return group
+    def __call__(self) -> bool:
+        self.left -= 1
+        return self.left >= 0
 
 
 class Caller(Origin):
@@ -170,9 +164,13 @@ class World:
         self.holding = False  # replies are held back
         self.given: dict[int, tuple[int, bytes]] = {}  # commands by the number of their batch
         self.asked_idle = 0
-        self.group = self.new_group()
-        self.local = ReadGroup("local", confirmed=True)
-        self.levels = [Level(self, 0), Level(self, 1 << 30), Level(self, FRESH_JOINS)]
+        self.rounds = Rounds("linearizable", lambda group: None)
+        self.rounds.open = self.new_group()
+        local = ReadGroup("local", confirmed=True)
+        self.levels = [
+            Level(ReadLevel("any"), Allowance(left), local, self.rounds)
+            for left in (0, 1 << 30, FRESH_JOINS)
+        ]
         self.asked: deque[Any] = deque()
         self.futures: deque[Future] = deque()
         self.rows = {name: self.row(name) for name in TABLE}
@@ -189,8 +187,8 @@ class World:
         )
         self.host: Any = SimpleNamespace(data_lock=nullcontext(), store=store, name="host")
         gate: Any = SimpleNamespace(
-            clock_ms=7, default=self.levels[0], linearizable=self.levels[0], behind=[1],
-            applied=self.noted("applied"),
+            clock_ms=7, default=self.levels[0], strict=self.levels[0], linearizable=self.rounds,
+            behind=[1], applied=self.noted("applied"),
         )  # fmt: skip
         loop: Any = SimpleNamespace(
             time=lambda: self.time,
@@ -340,9 +338,9 @@ class World:
         due, self.due[:] = list(self.due), []
         for function in due:
             function()
-        if self.group.origins:
-            self.asked.append(self.group)
-            self.group = self.new_group()
+        if self.rounds.open.origins:
+            self.asked.append(self.rounds.open)
+            self.rounds.open = self.new_group()
 
     def record(self, origin: int, start: int, number: int, count: int, payload: bytes) -> None:
         index = self.applier.index + 1
@@ -378,7 +376,7 @@ class World:
             if failed:
                 group.error = ClusterDown("no majority")
             else:
-                self.levels[2].fresh = FRESH_JOINS
+                self.levels[2].is_current = Allowance(FRESH_JOINS)
             group.confirm(self.dirty)
 
     def settle(self) -> None:
@@ -488,5 +486,5 @@ class World:
             "proposer": (proposer.serial, proposer.full, proposer.pending_batches, len(self.due)),
             "open": (proposer.open.born, len(proposer.open.commands), len(proposer.open.ops)),
             "applier": (applier.index, applier.position, applier.commands, applier.log_bytes),
-            "group": (self.group.count, len(self.group.origins)),
+            "group": (self.rounds.open.count, len(self.rounds.open.origins)),
         }

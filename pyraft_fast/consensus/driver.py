@@ -245,8 +245,7 @@ class Driver:
         """Request a read index for the serving process."""
         self._catch_up_ticks()
         self.raft.read(context, by_lease)
-        if by_lease:
-            self._notice.want()
+        self._notice.asked(by_lease)
         self.wake()
 
     def pump(self) -> None:

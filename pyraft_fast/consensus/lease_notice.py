@@ -1,8 +1,8 @@
 """Publish the leader's lease in shared memory, so that lease reads need no round trip.
 
-While clients use lease reads, the lease is refreshed in every turn before any message leaves the
-node. So no other node can learn of a commit that the published lease does not cover, or of a vote,
-transfer or membership that ends it (`core.leases`).
+While reads can use it, the lease is refreshed in every turn before any message leaves the node. So
+no other node can learn of a commit that the published lease does not cover, or of a vote, transfer
+or membership that ends it (`core.leases`). On a sole voter, linearizable reads can use it too.
 """
 
 from __future__ import annotations
@@ -12,8 +12,12 @@ from typing import Final
 
 from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.reads import NO_LEASE
+from pyraft_fast.link.ring import SOLE_VOTER
 
-WANTED_TICKS: Final = 1000  # how long to keep publishing after a lease read came through the pipe
+# How long to keep publishing after a read came through the pipe. The process cannot sleep through
+# ticks meanwhile, so the default level, which any health check uses, asks for less.
+WANTED_TICKS: Final = 1000
+SOLE_WANTED_TICKS: Final = 100
 
 
 class LeaseNotice:
@@ -27,12 +31,15 @@ class LeaseNotice:
 
     @property
     def is_wanted(self) -> bool:
-        """Whether there was a lease read recently."""
+        """Whether a recent read could have used the lease."""
         return self._ticks_left > 0
 
-    def want(self) -> None:
-        """Record a lease read."""
-        self._ticks_left = WANTED_TICKS
+    def asked(self, by_lease: bool) -> None:
+        """Record a read that came through the pipe."""
+        if by_lease:
+            self._ticks_left = WANTED_TICKS
+        elif self._raft.is_leader and not self._raft.voting_peers:
+            self._ticks_left = max(self._ticks_left, SOLE_WANTED_TICKS)
 
     def tick(self, count: int) -> None:
         """Advance by `count` ticks."""
@@ -44,5 +51,6 @@ class LeaseNotice:
             raft = self._raft
             lease = raft.reads.by_lease_now(raft) if self._ticks_left else NO_LEASE
             if lease != self._shown:
-                self._post(*lease)
+                until = lease.until_ms + (SOLE_VOTER if lease.is_sole else 0)
+                self._post(lease.commit, lease.clock_ms, until)
             self._shown = lease

@@ -25,6 +25,10 @@ Five rules keep this true:
   such a heartbeat ignores earlier transfers. The lease is valid again when a majority has answered
   heartbeats sent after the abort.
 
+A sole voter needs no promise: no other node can lead until this one has made it a voter. Its lease
+holds whatever the clocks do, so it serves linearizable reads too. It ends soon after the next tick
+is due, only because the cluster time that comes with it must stay fresh.
+
 A lease can be published (`Reads.by_lease_now`), so that readers need not ask the core. It then
 stays correct until it expires, whatever happens to the leader. The driver must withdraw it before
 anything leaves the node that reveals a later commit, a vote, a transfer or a new membership.
@@ -32,7 +36,7 @@ anything leaves the node that reveals a later commit, a vote, a transfer or a ne
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from pyraft_fast._quorum import commit_index
 from pyraft_fast.core.messages import Message
@@ -41,6 +45,8 @@ from pyraft_fast.core.work import Config, Role
 if TYPE_CHECKING:
     from pyraft_fast.core.state import State
 
+TICK_LATE_MS: Final = 2  # timers have a resolution of a millisecond
+
 
 class Lease:
     """Both sides of the promise: a leader's lease, and what a follower has promised.
@@ -48,15 +54,20 @@ class Lease:
     - `heard_tick`: when this node last heard from a leader.
     - `vote_hold`: the tick before which it votes for nobody.
     - `given_up`: how many transfers it has aborted in the term it leads.
+    - `ticked_ms`: the steady clock at its last tick as a leader.
     """
 
-    __slots__ = ("_lease_ms", "_promised", "_valid_after_ms", "given_up", "heard_tick", "vote_hold")
+    __slots__ = (
+        "_lease_ms", "_promised", "_valid_after_ms", "given_up", "heard_tick", "ticked_ms",
+        "vote_hold",
+    )  # fmt: skip
 
     def __init__(self, config: Config) -> None:
         self._lease_ms = config.lease_ms
         self.heard_tick = -config.election_ticks_min
         self.vote_hold = config.election_ticks_min
         self.given_up = 0
+        self.ticked_ms = 0
         self._promised = (0, 0)  # (term, aborted transfers) of the newest heartbeat
         self._valid_after_ms = 0
 
@@ -74,8 +85,8 @@ class Lease:
         """
         if raft.transferee or not raft.is_voter or raft.log.commit < raft.term_start:
             return 0
-        if not raft.voting_peers:  # finite, or a stalled process would freeze the time of reads
-            return raft.steady_ms + self._lease_ms
+        if not raft.voting_peers:
+            return self.ticked_ms + raft.config.tick_ms + TICK_LATE_MS
         answered = [peer.answered_ms for peer in raft.voting_peers]
         answered.append(raft.steady_ms)
         since_ms = commit_index(answered)

@@ -123,6 +123,7 @@ class Raft(State):
                 self.clock_ms = now_ms
             elif now_ms < self.clock_ms:  # run at half speed until the local clock catches up
                 self.clock_ms += self.config.tick_ms // 2
+            self.lease.ticked_ms = self.steady_ms
             replication.tick(self)
             transfer.tick(self)
             change.tick(self)

@@ -28,15 +28,17 @@ ROUNDS_MAX: Final = 4  # in flight at once; further reads wait for the next roun
 class PublishedLease(NamedTuple):
     """A published lease: nothing after `commit` is committed until `until_ms` (steady clock).
 
-    `clock_ms` is the cluster time for reads at that index.
+    `clock_ms` is the cluster time for reads at that index. `is_sole` means that the leader is the
+    only voter, so that the lease does not depend on any clock.
     """
 
     commit: int
     clock_ms: int
     until_ms: int
+    is_sole: bool
 
 
-NO_LEASE: Final = PublishedLease(0, 0, 0)
+NO_LEASE: Final = PublishedLease(0, 0, 0, False)
 
 
 class _Round(NamedTuple):
@@ -112,7 +114,7 @@ class Reads:
         clock_ms = max(self.clock_ms, newest[0].time_ms, raft.lease.clock_ms(raft))
         clock_ms = _cap_at_next_entry(raft, clock_ms)
         self.clock_ms = max(self.clock_ms, clock_ms)
-        return PublishedLease(commit, clock_ms, until_ms)
+        return PublishedLease(commit, clock_ms, until_ms, not raft.voting_peers)
 
     def begin_round(self, raft: State) -> bool:
         """Start a round for the waiting reads. Returns whether peers must confirm it."""

@@ -9,11 +9,14 @@ record is missed.
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 from pyraft_fast._ring import Ring
 from pyraft_fast._system import clear, make_bell, wake
 
-__all__ = ["Reader", "Ring", "clear", "make_bell", "wake"]
+__all__ = ["SOLE_VOTER", "Reader", "Ring", "clear", "make_bell", "wake"]
+
+SOLE_VOTER: Final = 1 << 61  # added to the third word of the lease notice; see `core.leases`
 
 
 class Reader:

@@ -27,6 +27,7 @@ from pyraft_fast.core.membership import Membership
 from pyraft_fast.core.messages import MessageKind
 from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.work import Config, Role
+from pyraft_fast.link.ring import SOLE_VOTER
 from pyraft_fast.link.system import OS
 from tests.core.single import (
     CONFIG,
@@ -38,6 +39,7 @@ from tests.core.single import (
     message,
     raft_of,
 )
+from tests.core.test_leases import leased
 
 CONFIG_SMALL = CONFIG._replace(uncommitted_bytes_max=1000)
 
@@ -395,13 +397,10 @@ def test_a_lease_shows_while_reads_ask_for_it_and_before_anything_is_sent(tmp_pa
         assert not events.post.called, "nobody asked"
         driver_.read(1, by_lease=False)
         await driver_.changed()
-        assert not events.post.called
-        driver_.read(2, by_lease=True)
-        await driver_.changed()
         commit = driver_.raft.log.commit
         shown, _, until_ms = events.post.call_args.args
         assert shown == commit
-        assert 0 < until_ms <= driver_.raft.steady_ms + driver_.raft.config.lease_ms
+        assert 0 < until_ms - SOLE_VOTER <= driver_.raft.steady_ms + driver_.raft.config.lease_ms
         events.reset_mock()
         bench.propose(1, 10)
         await until(lambda: bench.writes)
@@ -426,10 +425,10 @@ def test_a_lease_shows_for_a_while() -> None:
     notice, shown = notice_of(raft)
     notice.show()
     assert shown == []
-    notice.want()
+    notice.asked(by_lease=True)
     notice.show()
     notice.show()
-    until_ms = raft.steady_ms + raft.config.lease_ms
+    until_ms = raft.lease.until_ms(raft) + SOLE_VOTER
     assert [words[2] for words in shown] == [until_ms], "only what is new is posted"
     notice.tick(WANTED_TICKS - 1)
     notice.show()
@@ -440,10 +439,20 @@ def test_a_lease_shows_for_a_while() -> None:
     assert shown[1:] == [(0, 0, 0)]
 
 
+def test_a_linearizable_read_does_not_publish_the_lease_of_several_voters() -> None:
+    notice, shown = notice_of(leased(raft_of()))
+    notice.asked(by_lease=False)
+    notice.show()
+    assert shown == []
+    notice.asked(by_lease=True)
+    notice.show()
+    assert 0 < shown[0][2] < SOLE_VOTER
+
+
 def test_a_lease_is_taken_back_when_the_leader_steps_down() -> None:
     raft = led_alone()
     notice, shown = notice_of(raft)
-    notice.want()
+    notice.asked(by_lease=True)
     notice.show()
     raft.become_follower(raft.term + 1, "")
     notice.show()

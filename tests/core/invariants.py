@@ -123,8 +123,11 @@ class Invariants:
             require(state.clock_ms >= time_ms, "a read's clock", raft.nid, state, time_ms)
 
     def shown_lease(self, nid: str, shown: PublishedLease, steady_ms: int) -> None:
-        """While a published lease lasts, it covers everything that is committed."""
-        is_over = steady_ms >= shown.until_ms
+        """While a published lease lasts, it covers everything that is committed.
+
+        That of a sole voter does so for ever.
+        """
+        is_over = steady_ms >= shown.until_ms and not shown.is_sole
         require(is_over or shown.commit >= self.commit, "a lease that shows", nid, shown, steady_ms)
 
     def read_failed(self, incarnation: int, context: int) -> None:

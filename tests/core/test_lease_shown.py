@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from pyraft_fast.core.leases import TICK_LATE_MS
 from pyraft_fast.core.reads import NO_LEASE
-from tests.core.single import led_alone, raft_of
+from tests.core.single import accept, led_alone, members, obey, raft_of, tick
 from tests.core.test_leases import LEASE_MS, SENT_MS, leased, ready
 
 
@@ -31,8 +32,27 @@ def test_no_lease_is_shown_by_who_holds_none() -> None:
     assert raft.reads.by_lease_now(raft) == NO_LEASE
 
 
-def test_a_sole_voter_shows_its_lease_for_a_while_too() -> None:
+def test_the_lease_of_a_sole_voter_ends_soon_after_the_next_tick_is_due() -> None:
     """Otherwise the time that reads see would stop whenever the node is paused."""
     raft = led_alone()
     raft.steady_ms = SENT_MS
-    assert raft.reads.by_lease_now(raft).until_ms == SENT_MS + LEASE_MS
+    tick(raft, now_ms=7000)
+    raft.steady_ms += 500
+    until_ms = SENT_MS + raft.config.tick_ms + TICK_LATE_MS
+    assert raft.reads.by_lease_now(raft) == (raft.log.commit, 7000, until_ms, True)
+
+
+def test_a_voter_is_sole_until_it_appends_a_promotion() -> None:
+    raft = raft_of(membership=members(1, learners=1))
+    while not raft.is_leader or raft.log.commit < raft.term_start:
+        tick(raft)
+        obey(raft)
+    accept(raft, "2", raft.log.last)
+    assert raft.reads.by_lease_now(raft).is_sole
+    raft.propose_change("promote", "2", "", 0, 1000)
+    assert not raft.reads.by_lease_now(raft).is_sole
+
+
+def test_the_lease_of_one_among_several_voters_is_not_sole() -> None:
+    raft = leased(raft_of())
+    assert not raft.reads.by_lease_now(raft).is_sole

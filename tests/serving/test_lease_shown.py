@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from pyraft_fast.link.ring import SOLE_VOTER
 from tests.serving.fake import FakeLog, FakeNode, running
 from tests.serving.test_read_levels import LEADER, NO_LEADER, Clock, eventually, facts, gate
 
@@ -83,3 +84,19 @@ def test_keys_end_by_the_clock_of_the_lease(tmp_path: Path) -> None:
         show_lease(node, clock, len(log.records), 100, log.time_ms + 1000)
         assert client.ask("GET k") is None
         assert log.by_lease == []
+
+
+def test_a_linearizable_read_trusts_only_the_lease_of_a_sole_voter(tmp_path: Path) -> None:
+    """The applied log can still name one voter when consensus has promoted a second."""
+    log = FakeLog()
+    with running(tmp_path, log) as node, node.client() as client:
+        client.ask("SET k 1")
+        clock = Clock(node)
+        node.in_loop(lambda: gate(node).set_voters(1))
+        show_lease(node, clock, len(log.records), SOLE_VOTER + 10)
+        assert (client.ask("GET k"), log.by_lease) == ("1", [])
+        clock.pass_ms(10)
+        assert (client.ask("GET k"), log.by_lease) == ("1", [False])
+        show_lease(node, clock, len(log.records), 10)
+        assert (client.ask("GET k"), log.by_lease) == ("1", [False, False])
+        assert facts(node)["reads_linearizable"] == 3

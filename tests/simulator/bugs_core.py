@@ -343,6 +343,12 @@ LEASES: Final[list[Bug]] = [
         seeds=300,
     ),
     bug(
+        "sole-among-voters",
+        "a leader takes itself for the only voter, and serves linearizable reads by its lease",
+        (f"{_READS}by_lease_now", "not raft.voting_peers", "True"),
+        seeds=40,
+    ),
+    bug(
         "lease-during-transfer",
         "a leader answers by lease while its successor may be elected",
         (f"{_LEASE}until_ms", "raft.transferee or ", ""),

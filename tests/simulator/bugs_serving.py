@@ -166,7 +166,7 @@ READS: Final[list[Bug]] = [
     bug(
         "shown-lease-endless",
         "nobody looks whether the lease that shows has ended",
-        (f"{_GATE}is_leased", "or self.steady_ns() >= shown[1] * NS_PER_MS", "or not shown[1]"),
+        (f"{_GATE}_use_lease", "self.steady_ns() >= until_ms * NS_PER_MS", "not until_ms"),
     ),
     bug(
         "max-age-from-answer",

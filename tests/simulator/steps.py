@@ -14,6 +14,7 @@ from pyraft_fast.core.membership import OBSERVER, Membership
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.work import Role
+from pyraft_fast.link.ring import SOLE_VOTER
 from tests.core.invariants import require
 from tests.simulator.moving import Moving
 
@@ -151,6 +152,10 @@ class Steps:
         self.newest_applied = head.index
         for machine in self.checks.simulation.machines.values():
             words = None if machine.child is None else machine.child.ring.posted()
+            if words is not None and words[2] >= SOLE_VOTER and machine.raft is not None:
+                known = (machine.raft.membership, machine.raft.committed_membership)
+                require(any(len(one.voters) == 1 for one in known),
+                        "only a sole voter reads without a clock", machine.nid)  # fmt: skip
             if words is None or machine.nid == nid:  # this node compares its own lease and index
                 continue
             index, _, until_ms = words

@@ -5,7 +5,7 @@ from pyraft_fast._system cimport monotonic_ns, tick_ns
 from pyraft_fast.serving.replica.bounds cimport Bounds
 from pyraft_fast.serving.replica.origin cimport Origin
 from pyraft_fast.serving.replica.propose cimport Proposer
-from pyraft_fast.serving.replica.rounds cimport ReadGroup, Rounds
+from pyraft_fast.serving.replica.rounds cimport Level, ReadGroup, Rounds
 from pyraft_fast.serving.replica.row cimport Row
 from pyraft_fast.serving.replica.timing cimport Stopwatch, Tally
 from pyraft_fast.worker.gate cimport Gate
@@ -27,8 +27,6 @@ cdef class Reader:
 
     cpdef read(self, Origin origin, Row row, words)
     cdef ReadGroup join(self, Origin origin, Row row, words, ReadGroup group)
-    @cython.locals(rounds=Rounds)
-    cdef ReadGroup _group_of(self, level, Origin origin)
     cdef ReadGroup run_joined(self, Origin origin, ReadGroup group)
     @cython.locals(
         group=ReadGroup, row=Row, warm=Py_ssize_t, stopwatch=Stopwatch, tally=Tally,
@@ -36,6 +34,7 @@ cdef class Reader:
     )
     cpdef run_reads(self, Origin origin)
     cdef bint is_idle(self, Origin origin, Row row, words) except -1
+    @cython.locals(own=ReadGroup)
     cdef ReadGroup join_idle(self, Origin origin, Row row, words, ReadGroup group)
     cpdef bint write_idle(self, Origin origin, Row row, words) except -1
     cdef bint _answer_idle(self, Origin origin, ReadGroup group, Row row, words) except -1

@@ -22,7 +22,7 @@ from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import Proposer
 from pyraft_fast.serving.replica.reads import ReadQueue
-from pyraft_fast.serving.replica.rounds import Barrier, ReadGroup, Rounds
+from pyraft_fast.serving.replica.rounds import Barrier, Level, ReadGroup, Rounds
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.serving.replica.timing import Stopwatch
 from pyraft_fast.worker.gate import still_loading
@@ -108,17 +108,11 @@ class Reader:
     ) -> ReadGroup:
         """Queue a read. `group` is the previous read's group, if it can be shared."""
         if group is None:
-            group = self._group_of(origin.level, origin)
+            level: Level = origin.level
+            group = level.join(origin)
         else:
             group.count += 1
         origin.queue_read(group, row, words)
-        return group
-
-    def _group_of(self, level: Any, origin: Origin) -> ReadGroup:
-        if isinstance(level, Rounds):
-            rounds = level  # a typed local is faster when compiled
-            return rounds.join(origin)
-        group: ReadGroup = level.join(origin)
         return group
 
     def run_joined(self, origin: Origin, group: ReadGroup | None) -> ReadGroup | None:
@@ -198,11 +192,10 @@ class Reader:
         self, origin: Origin, row: Row, words: list[Any], group: ReadGroup | None
     ) -> ReadGroup | None:
         """Queue an idle write for a linearizable round. Returns the group for the next read."""
-        level = self.read_queue.linearizable
-        if origin.level is level:
-            return self.join(origin, row, words, group)
-        origin.queue_read(level.join(origin), row, words)
-        return group
+        rounds: Rounds = self.read_queue.linearizable
+        own = rounds.join(origin)
+        origin.queue_read(own, row, words)
+        return own if origin.level is self.read_queue.strict else group
 
     def write_idle(self, origin: Origin, row: Row, words: list[Any]) -> bool:
         """Try to queue an in-process write as idle. Returns False if it must go into a batch.

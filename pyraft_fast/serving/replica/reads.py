@@ -3,10 +3,11 @@
 The reads of one turn and level form a group, which costs one READ round. The round returns a read
 index and the cluster's clock. The group is confirmed once that index is applied.
 
-Three kinds of reads need no round:
+Four kinds of reads need no round:
 - Local reads.
 - Lease reads on a leader that has applied everything its lease covers. The first such read asks
   consensus, which then publishes the lease in shared memory.
+- Linearizable reads on a sole voter, in the same way.
 - Reads with a maximum age, if the newest confirmed round was requested within that age.
 
 Age is measured after the read has arrived, by a monotonic clock that counts suspension. So a
@@ -22,6 +23,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from pyraft_fast.errors import ClusterDown, RaftException
+from pyraft_fast.link.ring import SOLE_VOTER
 from pyraft_fast.link.system import OS, System
 from pyraft_fast.read_level import (
     LEASE,
@@ -34,8 +36,10 @@ from pyraft_fast.read_level import (
 )
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import ANSWER_SECONDS, GATHER_SECONDS, timeout_clock
-from pyraft_fast.serving.replica.rounds import NEVER_NS, ReadGroup, Rounds
+from pyraft_fast.serving.replica.rounds import NEVER_NS, Level, ReadGroup, Rounds
 from pyraft_fast.serving.replica.timing import Times
+
+__all__ = ["Level", "ReadQueue"]
 
 RETRY_SECONDS: Final = 0.02
 NS_PER_MS: Final = 1_000_000
@@ -52,52 +56,10 @@ class ReadSink(Protocol):
         """
 
     def lease(self) -> tuple[int, int] | None:
-        """(cluster clock, steady expiry) in ms, if there is a lease whose entries are applied."""
+        """(cluster clock, steady expiry) in ms, if there is a lease whose entries are applied.
 
-
-class Level(Protocol):
-    """How this node serves one read level."""
-
-    @property
-    def wanted(self) -> ReadLevel:
-        """The level that the user chose."""
-
-    def join(self, origin: Origin) -> ReadGroup:
-        """The group that a read of `origin` at this moment belongs to."""
-
-
-class Local:
-    """Reads that use this node's data as they are."""
-
-    __slots__ = ("group", "wanted")
-
-    def __init__(self) -> None:
-        self.wanted = ReadLevel(LOCAL)
-        self.group = ReadGroup(LOCAL, confirmed=True)
-
-    def join(self, origin: Origin) -> ReadGroup:
-        self.group.count += 1
-        return self.group
-
-
-class AtOnce:
-    """Reads that skip the round while `may()` is true."""
-
-    __slots__ = ("_group", "_may", "_rounds", "wanted")
-
-    def __init__(
-        self, wanted: ReadLevel, may: Callable[[], bool], group: ReadGroup, rounds: Rounds
-    ) -> None:
-        self.wanted = wanted
-        self._may = may
-        self._group = group
-        self._rounds = rounds
-
-    def join(self, origin: Origin) -> ReadGroup:
-        if self._may():
-            self._group.count += 1
-            return self._group
-        return self._rounds.join(origin)
+        The expiry includes SOLE_VOTER if this node is the only voter.
+        """
 
 
 class ReadQueue:
@@ -124,9 +86,10 @@ class ReadQueue:
         self.fresh_ns = NEVER_NS  # when the newest confirmed round was asked for
         self.linearizable = Rounds(LINEARIZABLE, self._begin)
         self.lease = Rounds(LEASE, self._begin)
-        self.local = Local()
-        self.aged = ReadGroup(MAX_AGE, confirmed=True)  # reads with an age that need no round
-        self.leased = ReadGroup(LEASE, confirmed=True)  # lease reads that need no round
+        self._at_once = {level: ReadGroup(level, confirmed=True) for level in LEVELS}
+        self.strict = self._make_level(ReadLevel(LINEARIZABLE), None)
+        self.leased = self._make_level(ReadLevel(LEASE), self.is_leased)
+        self.local = self._make_level(ReadLevel(LOCAL), lambda: True)
         self._fulfilled = dict.fromkeys(LEVELS, 0)  # reads whose round came back, by level
         self.default = self.level(parse_level(default))
         self._held: list[ReadGroup] = []  # waiting for a leader
@@ -137,39 +100,52 @@ class ReadQueue:
     def level(self, wanted: ReadLevel) -> Level:
         """Return the implementation of a read level."""
         if wanted.name == MAX_AGE:
-            is_fresh = partial(self.is_fresh, wanted.age_ms * NS_PER_MS)
-            return AtOnce(wanted, is_fresh, self.aged, self.linearizable)
-        by_lease = AtOnce(ReadLevel(LEASE), self.is_leased, self.leased, self.lease)
-        levels: dict[str, Level] = {
-            LINEARIZABLE: self.linearizable, LEASE: by_lease, LOCAL: self.local,
-        }  # fmt: skip
-        return levels[wanted.name]
+            return self._make_level(wanted, partial(self.is_fresh, wanted.age_ms * NS_PER_MS))
+        return {LINEARIZABLE: self.strict, LEASE: self.leased, LOCAL: self.local}[wanted.name]
+
+    def _make_level(self, wanted: ReadLevel, is_current: Callable[[], bool] | None) -> Level:
+        rounds = self.lease if wanted.name == LEASE else self.linearizable
+        return Level(wanted, is_current, self._at_once[wanted.name], rounds)
+
+    def set_voters(self, count: int) -> None:
+        """With several voters, linearizable reads can save themselves the look at the lease."""
+        self.strict.is_current = self.is_sole_voter if count == 1 else None
 
     @property
     def reads(self) -> dict[str, int]:
         """The number of confirmed reads, by level."""
-        groups = (self.local.group, self.aged, self.leased)
-        at_once = {group.level: group.count for group in groups}
-        return {level: count + at_once.get(level, 0) for level, count in self._fulfilled.items()}
+        return {name: count + self._at_once[name].count for name, count in self._fulfilled.items()}
 
     def reset_stats(self) -> None:
         self.round_times.reset()
         self._fulfilled = dict.fromkeys(LEVELS, 0)
-        self.local.group.count = self.aged.count = self.leased.count = 0
+        for group in self._at_once.values():
+            group.count = 0
 
     def is_fresh(self, age_ns: int) -> bool:
         """Whether the newest confirmed round was requested at most `age_ns` ago."""
         return self.steady_ns() - self.fresh_ns <= age_ns
 
     def is_leased(self) -> bool:
-        """Whether a read that has arrived may run under the lease.
+        """Whether a read that has arrived may run under the lease."""
+        shown = self._sink.lease() if self.serving else None
+        return shown is not None and self._use_lease(shown[0], shown[1] % SOLE_VOTER)
+
+    def is_sole_voter(self) -> bool:
+        """Whether a linearizable read that has arrived may run, because no other node can lead."""
+        shown = self._sink.lease() if self.serving else None
+        if shown is None or shown[1] < SOLE_VOTER:
+            return False
+        return self._use_lease(shown[0], shown[1] - SOLE_VOTER)
+
+    def _use_lease(self, clock_ms: int, until_ms: int) -> bool:
+        """Adopt the cluster time of a lease, or return False if it has ended.
 
         The clock is read last. That proves that the lease was valid when we read its commit index.
         """
-        shown = self._sink.lease() if self.serving else None
-        if shown is None or self.steady_ns() >= shown[1] * NS_PER_MS:
+        if self.steady_ns() >= until_ms * NS_PER_MS:
             return False
-        self.clock_ms = max(self.clock_ms, shown[0])
+        self.clock_ms = max(self.clock_ms, clock_ms)
         return True
 
     def _begin(self, group: ReadGroup) -> None:

@@ -19,8 +19,16 @@ cdef class ReadGroup:
 
 
 cdef class Rounds:
-    cdef public object wanted
     cdef public ReadGroup open
     cdef public object _begin
+
+    cpdef ReadGroup join(self, Origin origin)
+
+
+cdef class Level:
+    cdef public object wanted
+    cdef public object is_current
+    cdef public ReadGroup at_once
+    cdef public Rounds rounds
 
     cpdef ReadGroup join(self, Origin origin)

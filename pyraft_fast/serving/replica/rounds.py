@@ -1,4 +1,4 @@
-"""Groups of reads that share a round of heartbeats."""
+"""Groups of reads that share a round of heartbeats, and the levels that can do without one."""
 
 from __future__ import annotations
 
@@ -57,10 +57,9 @@ class Barrier(Origin):
 
 
 class Rounds:
-    """A level whose reads need a round. The reads of one turn share the group `open`."""
+    """The rounds of one kind. The reads of one turn share the group `open`."""
 
     def __init__(self, name: str, begin: Callable[[ReadGroup], None]) -> None:
-        self.wanted = ReadLevel(name)
         self.open = ReadGroup(name)
         self._begin = begin  # called when the open group gets its first read
 
@@ -78,5 +77,32 @@ class Rounds:
 
     def take(self) -> ReadGroup:
         """Open a new group, and return the previous one."""
-        group, self.open = self.open, ReadGroup(self.wanted.name)
+        group, self.open = self.open, ReadGroup(self.open.level)
         return group
+
+
+class Level:
+    """How this node serves the read level that the user `wanted`.
+
+    While `is_current()` is true, reads need no round and join the group `at_once`. It is None if
+    that cannot happen.
+    """
+
+    def __init__(
+        self,
+        wanted: ReadLevel,
+        is_current: Callable[[], bool] | None,
+        at_once: ReadGroup,
+        rounds: Rounds,
+    ) -> None:
+        self.wanted = wanted
+        self.is_current = is_current
+        self.at_once = at_once
+        self.rounds = rounds
+
+    def join(self, origin: Origin) -> ReadGroup:
+        """The group that a read of `origin` at this moment belongs to."""
+        if self.is_current is not None and self.is_current():
+            self.at_once.count += 1
+            return self.at_once
+        return self.rounds.join(origin)

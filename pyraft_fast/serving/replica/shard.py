@@ -572,6 +572,7 @@ class Shard(VersionOwner):
         self.guard.members(self.applier.members)
         self.versions.members(self.applier.members)
         self.clocks.voters = sum(one.role == "voter" for one in self.applier.members.members)
+        self.read_queue.set_voters(self.clocks.voters)
         self.callbacks.tell("on_membership")
         names = [
             one.nid if one.role == "voter" else f"{one.nid} (learning)"
