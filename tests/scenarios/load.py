@@ -33,6 +33,7 @@ class Load:
         self._is_over = False
 
     def __enter__(self) -> Load:
+        self.cluster.client().call("del", *WRITES)
         self._tasks = [
             self.cluster.spawn(self._work(node, f"{node.nid}{letter}"))
             for node in self.nodes

@@ -98,6 +98,7 @@ def test_a_paused_follower_slows_nobody_and_costs_a_bounded_window(cluster: Clus
         assert client.send("set", "key", "v" * MIB).seconds < HEARTBEAT_SECONDS
     cluster.run_until(lambda: int(peer().get("lag", 0)) >= count, 1.1)  # reported every second
     assert int(peer()["inflight_bytes"]) < INFLIGHT_BYTES_MAX + APPEND_BYTES_MAX + KIB
+    assert int(peer()["queued_bytes"]) < INFLIGHT_BYTES_MAX + 2 * APPEND_BYTES_MAX
     cluster.resume()
     cluster.run_until(lambda: peer()["lag"] == "0")
     assert cluster.leader() is leader

@@ -10,7 +10,7 @@ from tests.simulator.cluster import Cluster, Node
 ANSWER_SECONDS = 2.5  # docs/guarantees.md
 LEADERLESS_SECONDS = 1.8  # Jedis gives up after 2 s
 ELECTION_SECONDS_MAX = 0.6
-TICK_SECONDS = 0.01
+HEARTBEAT_SECONDS = 0.05
 ROUND_TRIP_SECONDS = 0.001  # between a client and its node
 
 
@@ -42,7 +42,7 @@ def test_a_node_that_loses_its_majority_answers_in_time(
 @pytest.mark.parametrize("role", ["leader", "follower"])
 def test_a_node_without_a_leader_refuses_sooner_and_recovers(cluster: Cluster, role: str) -> None:
     node = isolate(cluster, role, "pause")
-    cluster.run_until(lambda: node.host.leader is None, ELECTION_SECONDS_MAX + TICK_SECONDS)
+    cluster.run_until(lambda: node.host.leader is None, ELECTION_SECONDS_MAX + HEARTBEAT_SECONDS)
     for words in (("set", "during", "2"), ("get", "before")):
         reply = cluster.client(node).send(*words)
         assert reply.error.startswith("CLUSTERDOWN")

@@ -17,6 +17,7 @@ import asyncio
 import os
 from collections.abc import Callable, Coroutine, Generator, Iterator
 from contextlib import ExitStack
+from dataclasses import replace
 from typing import Any, Final, TypeVar
 
 from pyraft_fast import limits
@@ -40,7 +41,7 @@ SEGMENT_BYTES: Final = 64 * limits.KIB  # the shipped size takes long to fill wi
 # Quick disks, and a network that takes 0.1 to 0.5 ms and loses nothing.
 SHAPE: Final = Shape(
     disk_delay=(0.0002, 0.001), delay=0.0002, jitter=0.0001, answer_seconds=ANSWER_SECONDS,
-    chunk_bytes=limits.SNAPSHOT_CHUNK_BYTES, tail_entries=TAIL_ENTRIES, read_bytes=64 * limits.KIB,
+    chunk_bytes=limits.SNAPSHOT_CHUNK_BYTES, read_bytes=64 * limits.KIB,
 )  # fmt: skip
 
 T = TypeVar("T")
@@ -242,6 +243,12 @@ class Client:
         """Send a command and return its reply; see `Reply.result`."""
         return self.send(*words).result()
 
+    def block(self, *words: Any) -> Reply:
+        """Send a command such as BLPOP, and return once it is waiting at the node."""
+        reply = self.send(*words)
+        self.cluster.run_until(lambda: self.is_blocked, what=f"{words} blocks")
+        return reply
+
     def info(self, section: str = "raft") -> dict[str, str]:
         lines = self.call("info", section).splitlines()
         return dict(line.split(":", 1) for line in lines if ":" in line)
@@ -263,7 +270,8 @@ class Cluster:
     """`size` nodes that are all ready when the `with` block begins.
 
     `flags` are arguments of `RaftNode`, such as `reads="lease"` or `machines=[Orders]`. `prepare`
-    is called with each `RaftNode` before it starts, for example to add handlers.
+    is called with each `RaftNode` before it starts, for example to add handlers. `tail_entries` is
+    how many entries a log keeps behind its snapshot.
     """
 
     def __init__(
@@ -272,10 +280,12 @@ class Cluster:
         *,
         prepare: Callable[[RaftNode], object] = lambda node: None,
         seed: int | None = None,
+        tail_entries: int = TAIL_ENTRIES,
         **flags: Any,
     ) -> None:
         self.seed = int(os.environ.get(SEED, "1")) if seed is None else seed
-        self.simulation = Simulation(self.seed, Options(lines=60), SHAPE)
+        shape = replace(SHAPE, tail_entries=tail_entries)
+        self.simulation = Simulation(self.seed, Options(lines=60), shape)
         self.simulation.network.unanswered = 0.0
         self.world = self.simulation.world
         self.prepare, self.flags = prepare, flags
