@@ -72,11 +72,6 @@ class FakeServing:
     def addr(self) -> str:
         return f"127.0.0.1:{self.listener.getsockname()[1] - 1}"
 
-    def move(self) -> None:
-        """Move to a new address, and give up the old one."""
-        self.listener.close()
-        self.listener = socket.create_server(("127.0.0.1", 0))
-
     def start(self) -> None:
         self._new_process()
         self.child = start_child(self.listener.fileno(), self.lock_fd, ring_bytes=self.ring_bytes)

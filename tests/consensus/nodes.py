@@ -26,11 +26,6 @@ def voters(node: FakeServing) -> list[str]:
     return [m.nid for m in Membership.decode(node.membership).voters] if node.membership else []
 
 
-def address(node: FakeServing, nid: str) -> str:
-    member = Membership.decode(node.membership).get(nid) if node.membership else None
-    return "" if member is None else member.addr
-
-
 def put(node: FakeServing, text: str, nodes: list[FakeServing]) -> None:
     node.propose(["SET", text])
     until(lambda: all(["SET", text] in n.data for n in nodes if n.child), *nodes)

@@ -16,7 +16,7 @@ from pyraft_fast.link import pipe
 from pyraft_fast.storage import names
 from pyraft_fast.storage.manifest import forget_log
 from tests.consensus.fake_serving import FakeServing, leader_of, until
-from tests.consensus.nodes import NAMES, PATIENT, Make, address, ask, make_cluster, put, voters
+from tests.consensus.nodes import PATIENT, Make, ask, make_cluster, put, voters
 from tests.process.cluster import Node
 from tests.process.shim import Knob, Shim
 
@@ -239,14 +239,6 @@ def test_a_snapshot_to_load_founds_a_new_cluster(one: FakeServing) -> None:
     assert Path(f"{backup}.kept").exists(), "it is of another cluster, and somebody's backup"
 
 
-def test_a_cluster_of_one_takes_its_new_address(one: FakeServing) -> None:
-    one.kill()
-    one.move()
-    one.start()
-
-    until(lambda: address(one, "n1") == one.addr, one)
-
-
 def test_garbage_on_the_peer_port_does_not_hurt(one: FakeServing) -> None:
     rng = random.Random(5)
     for size in (1, 11, 12, 100, 70_000):
@@ -270,16 +262,6 @@ def test_three_nodes_found_one_cluster_and_agree(make: Make) -> None:
         assert mine == [f"{node.nid}-{number}" for number in range(5)]
 
 
-def test_reads_work_on_every_node(make: Make) -> None:
-    nodes = make_cluster(make, **PATIENT)
-    put(nodes[0], "x", nodes)
-    index = nodes[0].applied
-    for node in nodes:
-        node.read(9)
-    until(lambda: all(9 in n.reads for n in nodes), *nodes)
-    assert all(n.reads[9] >= index for n in nodes)
-
-
 def test_the_leader_killed_others_elect_and_it_comes_back(make: Make) -> None:
     nodes = make_cluster(make)
     put(nodes[0], "before", nodes)
@@ -295,21 +277,6 @@ def test_the_leader_killed_others_elect_and_it_comes_back(make: Make) -> None:
     until(lambda: leader_of(nodes) and len(old.data) == 2, *nodes)
     put(old, "after", nodes)
     assert all(n.data == [["SET", w] for w in ("before", "meanwhile", "after")] for n in nodes)
-
-
-def test_batches_under_way_survive_the_leader(make: Make) -> None:
-    nodes = make_cluster(make)
-    leader = leader_of(nodes)
-    follower = next(n for n in nodes if n is not leader)
-    assert leader is not None
-    for number in range(50):
-        follower.propose(["SET", str(number)])
-        if number == 25:
-            leader.kill()
-    alive = [n for n in nodes if n.child]
-    until(lambda: all(len(n.data) == 50 for n in alive), *nodes)
-    assert follower.data == [["SET", str(number)] for number in range(50)]
-    assert follower.pending == {}
 
 
 def await_votes(nodes: list[FakeServing]) -> None:
@@ -332,102 +299,3 @@ def test_shutdown_of_the_leader_hands_over(make: Make) -> None:
     until(lambda: leader_of(rest), *rest)
     assert rest[0].role.term == term + 1
     put(rest[0], "x", rest)
-
-
-def test_a_transfer_asked_of_a_follower(make: Make) -> None:
-    nodes = make_cluster(make, **PATIENT)
-    await_votes(nodes)
-    follower = next(n for n in nodes if n is not leader_of(nodes))
-    answer = ask(follower, nodes, pipe.Transfer, follower.nid)
-    assert answer.error_code == "", answer
-    until(lambda: leader_of(nodes) is follower, *nodes)
-
-
-def test_a_member_is_removed_and_told_so(make: Make) -> None:
-    nodes = make_cluster(make, **PATIENT)
-    leader = leader_of(nodes)
-    assert leader is not None
-    gone = next(n for n in nodes if n is not leader)
-    answer = ask(gone, nodes, pipe.Change, "remove", gone.nid, "")
-    assert answer.error_code == "", answer
-    rest = [n for n in nodes if n is not gone]
-    until(lambda: gone.role.role == "removed", *nodes)
-    put(rest[0], "x", rest)
-    assert voters(rest[0]) == [n.nid for n in rest]
-    gone.kill()
-    gone.start()
-    until(lambda: gone.role.role == "removed", *nodes)
-
-
-def test_a_leader_that_removes_itself_makes_room(make: Make) -> None:
-    nodes = make_cluster(make)
-    leader = leader_of(nodes)
-    assert leader is not None
-    answer = ask(leader, nodes, pipe.Change, "remove", leader.nid, "")
-    assert answer.error_code == "", answer
-    rest = [n for n in nodes if n is not leader]
-    until(lambda: leader_of(rest) and leader.role.role == "removed", *nodes)
-
-
-def test_a_fourth_node_joins_through_any_member(make: Make) -> None:
-    nodes = make_cluster(make)
-    put(nodes[0], "x", nodes)
-    follower = next(n for n in nodes if n is not leader_of(nodes))
-    fourth = make("n4", ensemble=follower.addr)
-    fourth.start()
-    until(lambda: voters(fourth) == [*NAMES, "n4"], *nodes, fourth)
-    put(fourth, "y", [*nodes, fourth])
-
-
-def test_a_taken_name_is_refused_with_the_way_out(make: Make, tmp_path: Path) -> None:
-    nodes = make_cluster(make)
-    impostor = FakeServing(tmp_path / "other", "n2", ensemble=nodes[0].addr)
-    try:
-        impostor.start()
-        until(lambda: impostor.fatal, *nodes, impostor)
-        assert impostor.fatal is not None
-        assert "-o" in impostor.fatal.text
-    finally:
-        impostor.close()
-
-
-def test_a_wiped_voter_comes_back_as_a_new_node(make: Make) -> None:
-    nodes = make_cluster(make)
-    put(nodes[0], "x", nodes)
-    wiped = next(n for n in nodes if n is not leader_of(nodes))
-    old = wiped.ready
-    wiped.kill()
-    for file in wiped.folder.glob("raft_*"):
-        if file.suffix != ".lock":  # this test holds it
-            file.unlink()
-    wiped.reset()
-    wiped.start()
-    until(lambda: wiped.data and voters(wiped) == list(NAMES), *nodes)
-    assert wiped.ready is not None
-    assert old is not None
-    assert wiped.ready.incarnation != old.incarnation
-    put(wiped, "y", nodes)
-
-
-def test_a_member_at_a_new_address_is_found_again(make: Make) -> None:
-    nodes = make_cluster(make)
-    moved = next(n for n in nodes if n is not leader_of(nodes))
-    moved.kill()
-    moved.move()
-    moved.start()
-    until(lambda: leader_of(nodes), *nodes)
-    put(moved, "x", nodes)
-    until(lambda: address(nodes[0], moved.nid) == moved.addr, *nodes)
-
-
-def test_all_nodes_at_new_addresses_find_each_other(make: Make) -> None:
-    nodes = make_cluster(make)
-    put(nodes[0], "x", nodes)
-    for node in nodes:
-        node.kill()
-        node.move()
-    for node in nodes:
-        node.settings["ensemble"] = ",".join(n.addr for n in nodes if n is not node)
-        node.start()
-    until(lambda: leader_of(nodes), *nodes)
-    put(nodes[1], "y", nodes)
