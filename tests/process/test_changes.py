@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import threading
-from typing import Any
 
 import redis
 
-from tests.process.cluster import Cluster, Node, eventually
+from tests.process.cluster import Cluster, Node
 from tests.serving.test_tracking import Keeper
 
 WRITES = 300
@@ -23,40 +22,6 @@ class FailoverKeeper(Keeper):
         *_, values = self.ask("MULTI", *(f"GET {key}" for key in keys), "EXEC")
         if not str(values).startswith(("-CLUSTERDOWN", "-TRYAGAIN")):
             self.kept.update(zip(keys, values, strict=True))
-
-
-def test_all_nodes_tell_the_same_events(three: Cluster) -> None:
-    clients = [node.client(decode_responses=True) for node in three.nodes]
-    ears: list[Any] = []
-    for client in clients:
-        client.config_set("notify-keyspace-events", "EA")
-        ears.append(client.pubsub(ignore_subscribe_messages=True))
-        ears[-1].psubscribe("__keyevent@0__:*")
-        assert ears[-1].get_message(timeout=10) is None
-
-    def write(node: Node) -> None:
-        with node.client() as client:
-            for number in range(50):
-                client.set(f"{node.nid}:{number}", 1, px=50)
-                client.rpush("list", number)
-                client.eval("redis.call('lpop', 'list')", 0)
-
-    threads = [threading.Thread(target=write, args=(node,)) for node in three.nodes]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    heard: list[list[tuple[str, str]]] = [[] for _ in ears]
-
-    def has_heard_all() -> bool:
-        for ear, events in zip(ears, heard, strict=True):
-            while (message := ear.get_message(timeout=0.01)) is not None:
-                events.append((message["channel"], message["data"]))
-        return all(sum("expired" in name for name, _ in events) == 150 for events in heard)
-
-    eventually(has_heard_all, what=three.tails)
-    assert heard[0] == heard[1] == heard[2]
-    assert sum(":rpush" in name for name, _ in heard[0]) == 150
 
 
 def test_nobody_keeps_what_is_old_when_the_leader_is_killed(three: Cluster) -> None:

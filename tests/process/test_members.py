@@ -1,11 +1,10 @@
-"""Node flags and addresses, and members that join, leave, move and return."""
+"""Node flags and addresses, and the blocking calls that add and remove a member."""
 
 from __future__ import annotations
 
 import argparse
 import json
 import logging
-import shutil
 import socket
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -16,7 +15,7 @@ import redis
 from pyraft_fast import address, raft
 from pyraft_fast.node import RaftNode
 from pyraft_fast.storage.names import segment_name
-from tests.process.cluster import Cluster, Node, connect, eventually, free_port
+from tests.process.cluster import Node, eventually, free_port
 
 # Flags
 
@@ -126,127 +125,12 @@ def test_bind_and_advertised_address_differ(nodes: Callable[..., Node]) -> None:
 
 # Members
 
-REMOVED = "this node was removed from the cluster"
-
 
 def members(node: Node) -> dict[str, str]:
     """The peers' addresses, according to this node."""
     with node.client() as client:
         known = json.loads(client.execute_command("raft", "info"))
     return {nid: peer["addr"] for nid, peer in known["peers"].items()}
-
-
-def others_of(cluster: Cluster, node: Node) -> list[Node]:
-    return [other for other in cluster.nodes if other is not node]
-
-
-def moved(cluster: Cluster, node: Node) -> str:
-    """Give a stopped node a new port, and return its old address."""
-    old, node.port = node.addr, free_port()
-    return old
-
-
-def test_a_member_that_restarts_elsewhere_is_known_there(three: Cluster) -> None:
-    """Its files identify it as the same node, so it needs no flag."""
-    node = three.follower()
-    assert node.stop() == 0
-    with three.leader().client() as client:
-        client.set("key", "while away")
-    moved(three, node)
-    node.start()
-    for other in others_of(three, node):
-        eventually(lambda o=other: members(o)[node.nid] == node.addr, what=three.tails)
-    with node.client() as client:
-        assert eventually(lambda: client.get("key")) == "while away"
-        assert client.set("key", "from there")
-    three.wait_ready()
-
-
-def test_a_member_that_lost_its_files_and_moved_is_replaced_with_o_only(three: Cluster) -> None:
-    node = three.follower()
-    flags = list(node.flags)
-    with three.leader().client() as client:
-        client.set("key", "value")
-    node.kill()
-    shutil.rmtree(node.folder)
-    node.folder.mkdir()
-    old = moved(three, node)
-    node.start()
-    eventually(
-        lambda: f"node id {node.nid} is taken by {old}; start with -o" in node.text(),
-        what=three.tails,
-    )
-    assert set(members(three.leader()).values()) | {three.leader().addr} >= {old}
-    node.kill()
-    shutil.rmtree(node.folder)
-    node.folder.mkdir()
-    node.start(*flags, "-o")
-    for other in others_of(three, node):  # the id is absent between its removal and its return
-        eventually(lambda o=other: members(o).get(node.nid) == node.addr, what=three.tails)
-    three.wait_ready()
-    with node.client() as client:
-        assert client.get("key") == "value"
-
-
-def test_a_removed_member_says_so_and_can_come_back_as_a_new_one(three: Cluster) -> None:
-    node, leader = three.follower(), three.leader()
-    with leader.client() as client:
-        client.set("key", "value")
-        assert client.execute_command("del_node", node.nid)
-        eventually(lambda: node.nid not in members(leader), what=three.tails)
-        with pytest.raises(redis.ResponseError, match="nobody"):
-            client.execute_command("del_node", "nobody")
-    eventually(lambda: REMOVED in node.text(), what=three.tails)
-    eventually(lambda: node.role() == "removed", what=three.tails)
-    with node.client() as client:
-        with pytest.raises(redis.exceptions.ClusterDownError):
-            client.set("key", "through it")
-        assert client.ping()
-    assert node.stop() == 0
-    with leader.client() as client:
-        assert client.set("key", "without it")
-    node.start()  # the same files: it stays out
-    eventually(lambda: node.text().count(REMOVED) == 2, what=three.tails)
-    assert node.nid not in members(leader)
-    node.cleanup()
-    shutil.rmtree(node.folder)
-    node.folder.mkdir()
-    node.start()
-    eventually(lambda: node.nid in members(leader), what=three.tails)
-    three.wait_ready()
-    with node.client() as client:
-        assert client.get("key") == "without it"
-
-
-def test_the_leader_can_be_removed(three: Cluster) -> None:
-    leader = three.leader()
-    rest = others_of(three, leader)
-    with rest[0].client() as client:
-        client.set("key", "value")
-        assert client.execute_command("raft", "node", "remove", leader.nid)
-        eventually(lambda: leader.nid not in members(rest[1]), what=three.tails)
-        eventually(lambda: client.set("key", "after"), what=three.tails)
-    with rest[1].client() as client:
-        assert client.get("key") == "after"
-
-
-def test_a_node_that_waits_is_let_in_by_add_node(nodes: Callable[..., Node]) -> None:
-    first, waiting = nodes("1").start(), nodes("2")
-    eventually(first.answers)
-    with first.client() as client:
-        client.set("key", "value")
-        with pytest.raises(redis.ResponseError, match="does not answer"):
-            client.execute_command("add_node", "2", waiting.addr)
-        waiting.start("-e", f"127.0.0.1:{free_port()}")  # nothing listens there
-        eventually(waiting.answers, what=waiting.text)
-        with pytest.raises(redis.ResponseError, match="is 2, not 3"):
-            client.execute_command("add_node", "3", waiting.addr)
-        assert client.execute_command("add_node", "2", waiting.addr)
-        with pytest.raises(redis.ResponseError, match="member already"):
-            client.execute_command("add_node", "2", waiting.addr)
-    with connect(waiting.port) as client:
-        assert eventually(lambda: client.get("key"), what=waiting.text) == "value"
-    eventually(lambda: first.info()["raft_voters"] == "1,2")
 
 
 def test_add_node_and_del_node_of_the_node_object(tmp_path: Path) -> None:

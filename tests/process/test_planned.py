@@ -1,7 +1,6 @@
 """Planned events never leave a client unsure whether its command took effect.
 
-The tests stop a node in every way, stop all nodes, transfer leadership and remove a member, each
-under load.
+The tests stop real nodes in every way, under load. Other events are in tests/scenarios/.
 """
 
 from __future__ import annotations
@@ -142,35 +141,6 @@ def test_all_stop(three: Cluster) -> None:
         node.start()
     three.wait_ready()
     check(counters, three.nodes[0])
-
-
-def test_the_leadership_is_handed_over(patient: Cluster) -> None:
-    def transfer() -> None:
-        for node in patient.nodes:
-            eventually(node.is_ready, what=patient.tails)
-        for _ in range(3):
-            old = patient.leader()
-            with old.client() as client:
-                client.get("key")  # like a transfer, a read needs a commit in the leader's term
-                assert client.execute_command("RAFT", "TRANSFER")
-            eventually(lambda o=old: patient.leader() is not o)
-
-    counters = counted(patient.nodes, transfer)
-    assert sum(counter.refused for counter in counters) == 0
-    check(counters, patient.nodes[0])
-
-
-@pytest.mark.parametrize("who", sample(1, ["leader", "follower"]))
-def test_a_member_is_removed(three: Cluster, who: str) -> None:
-    node = getattr(three, who)()
-    other = next(each for each in three.nodes if each is not node)
-
-    def remove() -> None:
-        with other.client() as client:
-            assert client.execute_command("DEL_NODE", node.nid)
-        eventually(lambda: node.role() == "removed")
-
-    check(counted([node, other], remove), other)
 
 
 def test_calls_of_the_program_itself_are_answered_or_refused(tmp_path: Path) -> None:

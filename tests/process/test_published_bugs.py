@@ -1,8 +1,8 @@
 """Other projects' published bugs about joining, addresses and startup, tested on real nodes.
 
 Each test is named after the report, and its docstring summarizes what went wrong there. Bugs about
-elections and membership are in tests/core/test_published_bugs.py. Tests share the nodes that they
-do not change, because starting nodes is the slow part.
+elections and membership are in tests/core/test_published_bugs.py, and those that need no real
+ports are in tests/scenarios/.
 """
 
 from __future__ import annotations
@@ -12,16 +12,13 @@ import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from functools import partial
 from pathlib import Path
 
 import pytest
 import redis
 
 from tests.process.cluster import (
-    PATIENT,
     ROOT,
-    Cluster,
     Node,
     connect,
     eventually,
@@ -67,89 +64,7 @@ def lone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
         node.cleanup()
 
 
-@pytest.fixture(scope="module")
-def wanderers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Three nodes whose addresses change from test to test."""
-    cluster = Cluster(tmp_path_factory.mktemp("wanderers"), 3)
-    try:
-        yield cluster.start(*PATIENT)
-    finally:
-        cluster.cleanup()
-
-
-# A single node, and growing from one
-
-
-def test_pysyncobj_77_one_node_serves_alone(lone: Node) -> None:
-    """A user started one node of a cluster, and its counter silently stayed at 0.
-
-    Here, a node that lists no peers is a cluster of one and serves.
-    """
-    with lone.client() as client:
-        assert [client.incr("counter") for _ in range(3)] == [1, 2, 3]
-        assert client.get("counter") == "3"
-    assert voters(lone) == "1"
-
-
-def test_pysyncobj_77_a_node_whose_partners_are_away_says_so(nodes: Callable[..., Node]) -> None:
-    """A node that lists peers is not a cluster by itself.
-
-    It refuses writes with a clear error instead of dropping them, and logs which peers it awaits.
-    """
-    node, nowhere = nodes("1"), f"127.0.0.1:{free_port()}"
-    node.start("-e", f"2/{nowhere}")
-    eventually(node.answers, what=node.text)
-    with node.client() as client, pytest.raises(redis.exceptions.ResponseError) as caught:
-        client.incr("counter")
-    assert type(caught.value).__name__ in ("ClusterDownError", "TryAgainError"), caught.value
-    eventually(lambda: nowhere in node.text(), what=node.text)
-    assert node.role() != "leader"
-
-
-def test_pysyncobj_51_a_cluster_of_one_goes_on_while_it_grows(nodes: Callable[..., Node]) -> None:
-    """Adding a node to a cluster of one got stuck.
-
-    Here, every write is answered during the join, and the new node gets all of them.
-    """
-    first, second = nodes("1").start(), nodes("2")
-    eventually(first.answers, what=first.text)
-    second.start("-e", first.addr)
-    with first.client() as client:
-
-        def has_grown() -> bool:
-            try:
-                client.incr("counter")
-            except redis.RedisError as error:  # `eventually` would try again
-                pytest.fail(f"a write failed while a node joined: {error!r}")
-            return voters(first) == "1,2"
-
-        eventually(has_grown, what=second.text)
-        count = client.get("counter")
-        with second.client() as other:
-            assert eventually(lambda: other.get("counter") == count, what=second.text)
-            assert other.incr("counter") == int(count) + 1
-
-
-def test_pysyncobj_50_and_185_a_node_joins_by_being_started_and_knows_one_peer(
-    nodes: Callable[..., Node],
-) -> None:
-    """A node had to be announced before its launch (50), and had to list all its peers (185).
-
-    Here, node 3 knows only node 2, which is not even the leader, and no command announces it.
-    """
-    first, second, third = nodes("1"), nodes("2"), nodes("3")
-    eventually(first.start().answers, what=first.text)
-    with first.client() as client:
-        client.mset({f"key{number}": number for number in range(500)})
-    second.start("-e", first.addr)
-    eventually(lambda: voters(first) == "1,2", what=second.text)
-    third.start("-e", second.addr)
-    eventually(lambda: voters(first) == "1,2,3", what=third.text)
-    eventually(lambda: peers(third) == {"1": first.addr, "2": second.addr}, what=third.text)
-    assert "learner" in third.text(), "it had no vote at first"
-    with third.client() as client:
-        assert client.get("key499") == "499"
-        assert client.set("key", "through it")
+# Joining
 
 
 def test_pysyncobj_89_a_port_is_bound_before_anybody_is_asked(lone: Node, tmp_path: Path) -> None:
@@ -171,50 +86,7 @@ def test_pysyncobj_89_a_port_is_bound_before_anybody_is_asked(lone: Node, tmp_pa
         assert client.set("key", "value")
 
 
-# Addresses that change
-
-
-def test_rqlite_818_a_node_resumes_at_another_address(wanderers: Cluster) -> None:
-    """A node came back with its files at a new address, started an election and could not join.
-
-    The cluster kept dialling its old address.
-    """
-    leader, node = wanderers.leader(), wanderers.follower()
-    term = leader.info()["raft_term"]
-    assert node.stop() == 0
-    node.port = free_port()
-    node.start()
-    eventually(lambda: peers(leader).get(node.nid) == node.addr, what=wanderers.tails)
-    with node.client() as client:
-        assert eventually(lambda: client.set("key", "from there"), what=wanderers.tails)
-    assert leader.info()["raft_term"] == term, "and nobody was disturbed"
-
-
-def test_rqlite_695_and_1293_all_nodes_restart_at_new_addresses(wanderers: Cluster) -> None:
-    """All pods came back with new IP addresses.
-
-    The former leader dialled addresses that no longer existed (695), or one node of three was never
-    reached again (1293). Here, nodes identify themselves, and the flags are only hints on where to
-    dial.
-    """
-    with wanderers.leader().client() as client:
-        client.set("key", "value")
-    for node in wanderers.nodes:
-        node.kill()
-        node.port = free_port()
-    for node in wanderers.nodes:
-        others = [other.addr for other in wanderers.nodes if other is not node]
-        node.start("-e", ",".join(others))
-    known = {node.nid: node.addr for node in wanderers.nodes}
-
-    def are_known() -> bool:
-        return all({**peers(node), node.nid: node.addr} == known for node in wanderers.nodes)
-
-    eventually(are_known, what=wanderers.tails)
-    for node in wanderers.nodes:
-        with node.client() as client:
-            assert eventually(partial(client.get, "key"), what=wanderers.tails) == "value"
-    assert voters(wanderers.leader()) == "1,2,3"
+# Addresses
 
 
 def test_rqlite_991_names_stay_names(nodes: Callable[..., Node]) -> None:

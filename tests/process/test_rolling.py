@@ -42,11 +42,11 @@ def wait_ready(node: Node) -> None:
 
 
 @contextlib.contextmanager
-def started(made: Cluster, timeouts: tuple[str, str] = PATIENT) -> Iterator[Cluster]:
+def started(made: Cluster) -> Iterator[Cluster]:
     try:
         for node in made.nodes:
             members = ",".join(f"{one.nid}/{one.addr}" for one in made.nodes)
-            node.start("-e", members, *timeouts, "--http", f":{free_port()}")
+            node.start("-e", members, *PATIENT, "--http", f":{free_port()}")
         for node in made.nodes:
             wait_ready(node)
         yield made
@@ -141,20 +141,3 @@ def test_nobody_counts_on_a_node_that_replays_its_log(tmp_path: Path) -> None:
         with fit.client() as client:
             eventually(lambda: client.execute_command("RAFT", "SHUTDOWN") == "OK")
         assert fit.process is not None and fit.process.wait(WAIT_SECONDS) == 0
-
-
-@pytest.mark.parametrize("waits", [True, False], ids=["once it is ready", "at once"])
-def test_a_leader_hands_over_although_a_follower_has_just_restarted(
-    tmp_path: Path, waits: bool
-) -> None:
-    """A restarted node refuses to vote or campaign for an election timeout, here two seconds."""
-    with started(Cluster(tmp_path, 3), ("--election-ms", "2000-2500")) as made:
-        leader = made.leader()
-        _, fresh = (node for node in made.nodes if node is not leader)  # the higher id wins a tie
-        assert fresh.stop() == 0
-        with fresh.start().client() as client:
-            eventually(lambda: client.set("key", "value"), what=fresh.text)
-        if waits:
-            wait_ready(fresh)
-        assert leader.stop() == 0
-        assert "could not hand over" not in leader.text(), made.tails()
