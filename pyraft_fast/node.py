@@ -38,7 +38,7 @@ from pyraft_fast.serving.process.restoring import import_snapshot
 from pyraft_fast.settings import Settings
 from pyraft_fast.tasks.keeper import Keeper
 from pyraft_fast.tasks.lease import Lease
-from pyraft_fast.worker.acl.categories import Catalogue
+from pyraft_fast.worker.acl.catalogue import Catalogue
 from pyraft_fast.worker.acl.login import Login
 from pyraft_fast.worker.admin.config import change_settings, show_settings
 from pyraft_fast.worker.base_worker import BaseWorker

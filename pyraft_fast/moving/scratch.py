@@ -24,6 +24,7 @@ from pyraft_fast.worker.data.dice import Dice
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.types import TreeNode
+from pyraft_fast.worker.words import arity_error
 
 KEY_SECOND: Final = frozenset({"bitop", "xgroup"})  # the key follows a subcommand
 KEYLESS: Final = frozenset(
@@ -83,22 +84,22 @@ class Scratch:
 
     def _execute(self, words: list[str]) -> None:
         name = words[0].lower()
-        row = self.worker.table.resolve(name)
-        if row is None:
+        spec = self.worker.table.resolve(name)
+        if spec is None:
             self._skipped[name] = "this command is not supported, and was skipped"
             raise ValueError("the command is not supported")
-        if not row.fits(len(words) - 1):
-            raise row.arity_error()
+        if not spec.fits(len(words) - 1):
+            raise arity_error(name)
         node = inside(self, self.database)
         if name not in TIMED:
-            if isinstance(reply := row.function(node, words), RaftException):
+            if isinstance(reply := spec.function(node, words), RaftException):
                 raise reply
             return
         # These need the real time, so hide the key's deadline from them.
         store, key = node.store, words[1 + (name in KEY_SECOND)]
         deadline, store.now_ms = store.deadlines.pop(key, None), self._now_ms
         try:
-            row.function(node, words)
+            spec.function(node, words)
         finally:
             store.now_ms = 0
             if deadline is not None:

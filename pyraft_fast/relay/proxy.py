@@ -29,7 +29,7 @@ from pyraft_fast.relay.mirror import Mirror
 from pyraft_fast.serving.clients.calls import too_many_calls
 from pyraft_fast.serving.host import Host
 from pyraft_fast.worker.commands.once import CARRIED, END, NAME
-from pyraft_fast.worker.waiting import Look, Wait, waits
+from pyraft_fast.worker.waiting import Look, Wait
 
 TAKEOVER_SECONDS_MAX: Final = 8.0  # that a call waits for a node; less than `Answer.get` does
 AGAIN_SECONDS: Final = 0.05
@@ -162,7 +162,7 @@ class Proxy:
         is_once = not offset and str(name).lower() in (NAME, END)
         row = self._row(offset, name)
         inner = self._row(0, answer.cmd[CARRIED]) if is_once and answer.cmd[CARRIED:] else row
-        may_block = inner is not None and waits(inner.function)
+        may_block = inner is not None and inner.is_blocking
         session = None
         if row is not None and row.logged and not (offset or is_once):
             session = self._sessions.pop() if self._sessions else Session(next(self._names))

@@ -126,9 +126,9 @@ class Agent:
         if self._router.store.databases.users.rules() and not self.replica.settings.has_secret:
             raise ConfigError(f"this cluster has users; {ADVICE}")
         for worker in self.replica.host.worker_map.values():
-            for row in worker.table.all_rows():
-                if not row.local and bypasses_slots(row.name, row.function):
-                    raise ConfigError(f"the keys of handler {row.name!r} are not known")
+            for spec in worker.table.specs():
+                if not spec.local and bypasses_slots(spec):
+                    raise ConfigError(f"the keys of handler {spec.name!r} are not known")
 
     def _keep_directory(self, state: State) -> None:
         async def pull(group: int) -> None:

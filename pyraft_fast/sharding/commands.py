@@ -20,7 +20,7 @@ from pyraft_fast.sharding.trust import Proof
 from pyraft_fast.sharding.views import View
 from pyraft_fast.worker.admin.cluster import replicas_in
 from pyraft_fast.worker.commands.functions import do_function
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.spec import Commands
 from pyraft_fast.worker.words import (
     Handler,
     Words,
@@ -43,11 +43,9 @@ VIEWS: Final[dict[str, Callable[[View], Any]]] = {
 
 
 @COMMANDS.connection(
-    "RAFT.LINK <HELLO|PROVE|CALL> argument ...",
-    "0.2.0",
-    "Carries the calls between groups.",
-    before_auth=True,
-)
+    "RAFT.LINK <HELLO|PROVE|CALL> argument ...", "0.2.0", "Carries the calls between groups.",
+    before_auth=True, acl="connection", before_joining=True,
+)  # fmt: skip
 def link(connection: Any, words: Words) -> Any:
     handler = connection.front.rows.router.commands.get(LINK)
     if handler is None:

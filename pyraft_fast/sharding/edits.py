@@ -3,7 +3,7 @@
 An edit is a packed list that starts with its verb:
 
     add key database code value        a piece of the value, or all of it
-    run key database now wall words    a command from `effects`, with the source's clocks
+    run key database now wall words    a command from `worker.effects`, with the source's clocks
     expire key database deadline
     part bytes, ..., join              an edit that is too large for one log entry
 
@@ -24,14 +24,15 @@ from typing import Any, Final
 from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.limits import KIB
-from pyraft_fast.sharding.effects import effects_of
+from pyraft_fast.sharding.keys import keys_of
 from pyraft_fast.sharding.router import Touched
 from pyraft_fast.sharding.state import ENTRY, KEY, STORE
 from pyraft_fast.worker.data.codes import STREAM, freeze, thaw
 from pyraft_fast.worker.data.copies import FIXED
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.data.stream_codes import freeze_head, shift_times
-from pyraft_fast.worker.records import OURS
+from pyraft_fast.worker.effects import effects_of
+from pyraft_fast.worker.spec import SPECS
 from pyraft_fast.worker.types import LongList, RedisList, RedisSet, SortedSet, Stream
 from pyraft_fast.worker.types.longlists import LONG_MIN
 from pyraft_fast.worker.words import Words
@@ -106,7 +107,7 @@ class Editor(Touched):
         for key in keys:
             if key not in self.followed or key not in store.data or not store.check_ttl(key):
                 self.touch(key)
-        for key, command in effects_of(name, words, result):
+        for key, command in effects_of(SPECS[name], words, keys_of(name, words), result):
             if key not in keys:
                 continue
             if command is None or not FIXED.issuperset(map(type, command)):
@@ -270,7 +271,7 @@ def _run(key: Any, ahead_ms: int, now_ms: int, wall_ms: int, words: Words, store
     store.now_ms, store.shift_ms = now_ms + ahead_ms, wall_ms - now_ms - ahead_ms
     try:
         with contextlib.suppress(RaftException):  # it has failed in the same way at the source
-            OURS[words[0]].function(SimpleNamespace(store=store), words)
+            SPECS[words[0]].function(SimpleNamespace(store=store), words)
     finally:
         store.now_ms, store.shift_ms = clocks
 

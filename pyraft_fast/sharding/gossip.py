@@ -14,7 +14,6 @@ from pyraft_fast.sharding.state import FIRST, Listing, Member
 from pyraft_fast.sharding.topology import Report
 from pyraft_fast.worker.admin.cluster import node_id
 from pyraft_fast.worker.admin.info import is_down
-from pyraft_fast.worker.marks import marks_of
 
 POLL_SECONDS: Final = 0.3
 HURRIED_SECONDS: Final = 0.1  # while a group elects a leader
@@ -42,8 +41,8 @@ class Gossip:
     def __init__(self, replica: Replica, links: Links) -> None:
         self._replica, self._links = replica, links
         self._topology = replica.router.topology
-        rows = replica.host.worker_map[0].table.all_rows()
-        self._commands = [row.name for row in rows if marks_of(row.function).machine]
+        specs = replica.host.worker_map[0].table.specs()
+        self._commands = [spec.name for spec in specs if spec.machine]
 
     def report(self) -> Report:
         """Describe this node's group, and update the map with that."""

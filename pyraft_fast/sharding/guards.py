@@ -13,32 +13,28 @@ from pyraft_fast.sharding.moves import Moves
 from pyraft_fast.sharding.router import Router
 from pyraft_fast.sharding.shared import CHANGES, FUNCTION
 from pyraft_fast.sharding.state import ENTRY
-from pyraft_fast.worker.acl.acting import CARRIERS
 from pyraft_fast.worker.commands.once import CARRIED
 from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.data.watches import WATCH
-from pyraft_fast.worker.marks import marks_of
-from pyraft_fast.worker.records import OURS
-from pyraft_fast.worker.waiting import waits
+from pyraft_fast.worker.spec import CommandSpec, Source, not_in_groups
 from pyraft_fast.worker.words import Handler, Words
 
-SCRIPTS: Final = frozenset({*CARRIERS, *CARRIERS.values()})
 
-
-def guarded(router: Router, name: str, handler: Handler, run: Handler, writes: bool) -> Handler:
-    """Return what runs in place of `run`, which is the command's `handler` or stands in for it."""
+def guarded(router: Router, spec: CommandSpec, run: Handler, writes: bool) -> Handler:
+    """Return what runs in place of `run`, which is the command's handler or stands in for it."""
     if router.state is None:
         return run
-    if bypasses_slots(name, handler):
+    if bypasses_slots(spec):
         return _refuse_handler
+    name = spec.name
     if name == FUNCTION:
         return _refuse_unshared
-    if name in _SPECIAL:
-        return partial(_SPECIAL[name], router, run)
+    if spec.keyspace in _BY_KEYSPACE:
+        return partial(_BY_KEYSPACE[spec.keyspace], router, run)
 
     def checked(node: Any, words: Words) -> Any:
-        error = keys.unsupported(name, words)
+        error = keys.unsupported(spec, words)
         if error is not None:
             raise error
         router.check(router.slot(name, words))
@@ -51,36 +47,30 @@ def guarded(router: Router, name: str, handler: Handler, run: Handler, writes: b
 
     route = router.route(name)
     if route is None:
-        return checked if name in keys.UNSUPPORTED else run
-    if name in SCRIPTS:
+        return checked if spec.group_refusal is not_in_groups else run
+    if spec.runs_script:
         return partial(router.run_script, name, run)
     if name == ONCE:
         return once
-    return checked if name in keys.SORTS or waits(handler) else Checked(route, run, checked).run
+    return checked if spec.group_refusal or spec.is_blocking else Checked(route, run, checked).run
 
 
 def guarded_entry(router: Router, name: str, handler: Handler | None) -> Handler | None:
-    """Like `guarded`, for an entry of the system's own.
-
-    The result is a function, since `Rows` would take a `partial` for a program's handler.
-    """
+    """Like `guarded`, for an entry of the system's own."""
     if name == ENTRY:
-        return lambda node, words: apply_entry(router, node, words)
+        return partial(apply_entry, router)
     if router.state is None or handler is None:
         return handler
     if name in CHANGES:
         return _refuse_unshared
     if name == WATCH:
-        return lambda node, words: _watch(router, handler, node, words)
+        return partial(_watch, router, handler)
     return handler
 
 
-def bypasses_slots(name: str, handler: Handler) -> bool:
+def bypasses_slots(spec: CommandSpec) -> bool:
     """Whether it is a program's handler, or a built-in one under another name."""
-    if (name in OURS and OURS[name].function is handler) or marks_of(handler).machine:
-        return False
-    is_ours = str(getattr(handler, "__module__", "")).startswith("pyraft_fast.")
-    return not is_ours or any(command.function is handler for command in OURS.values())
+    return spec.source is Source.HANDLER or bool(spec.alias_of)
 
 
 def _refuse_handler(node: Any, words: Words) -> None:
@@ -102,7 +92,7 @@ def _watch(router: Router, run: Handler, node: Any, words: Words) -> Any:
 
 def _evict(router: Router, run: Handler, node: Any, words: Words) -> Any:
     words = [*words[:2], *filter(router.serves, words[2:])]
-    return router.run_write(keys.EVICT, run, node, words)
+    return router.run_write("raft.evict", run, node, words)
 
 
 def _flush(router: Router, run: Handler, node: Any, words: Words) -> Any:
@@ -142,7 +132,7 @@ def _randomkey(router: Router, run: Handler, node: Any, words: Words) -> Any:
     return next(iter(_visible(router, node.store.live_keys())), None)
 
 
-_SPECIAL: Final = {
-    keys.EVICT: _evict, "flushall": _flush, "flushdb": _flush,
-    "dbsize": _dbsize, "keys": _keys, "randomkey": _randomkey, "scan": _scan,
+_BY_KEYSPACE: Final = {
+    "evict": _evict, "flush": _flush,
+    "count": _dbsize, "list": _keys, "sample": _randomkey, "page": _scan,
 }  # fmt: skip

@@ -3,63 +3,47 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
 from pyraft_fast._routing import Route
 from pyraft_fast.errors import CommandError
-from pyraft_fast.limits import RELAY_BYTES_MAX
-from pyraft_fast.worker.acl.categories import GEO_OPTIONS, ours
 from pyraft_fast.worker.commands.once import CARRIED
 from pyraft_fast.worker.commands.once import NAME as ONCE
-from pyraft_fast.worker.records import NO_KEYS, OURS
+from pyraft_fast.worker.spec import SPECS, UNDESCRIBED, CommandSpec
+from pyraft_fast.worker.syntax import NO_KEYS
 from pyraft_fast.worker.words import Words
-
-EVICT: Final = "raft.evict"
-SORTS: Final = frozenset({"sort", "sort_ro"})
-FLUSHES: Final = frozenset({"flushall", "flushdb"})
-LISTINGS: Final = frozenset({"dbsize", "keys", "randomkey", "scan"})
-UNSUPPORTED: Final = frozenset(
-    {"getdump", "psync", "swapdb", "sync", "tget", "tls", "tmk", "trm", "tset"}
-)
-REFUSABLE: Final = UNSUPPORTED | SORTS | {"publish"}  # `unsupported` refuses no other command
-_BY_OPTION: Final = frozenset({"memory", "sort", *GEO_OPTIONS})
-_UNROUTED: Final = frozenset({EVICT, "raft.state", "sunsubscribe"})
 
 
 def has_keys(name: str) -> bool:
     """Whether calls of a command may have a slot."""
-    if name == ONCE or name in _BY_OPTION:
-        return True
-    return name in OURS and name not in _UNROUTED and OURS[name].keys != NO_KEYS
+    spec = SPECS.get(name, UNDESCRIBED)
+    specs = (spec, *spec.subcommands.values())
+    return name == ONCE or (spec.has_slot and any(one.keys != NO_KEYS for one in specs))
 
 
 def make_route(name: str, table: bytearray) -> Route:
     """Make the route of a command that has keys."""
-    keys = OURS[name].keys
-    if name in _BY_OPTION or keys.count_at or not keys.step:
+    keys = SPECS[name].keys
+    if SPECS[name].find_keys or keys.count_at or not keys.step:
         return Route(table, partial(keys_of, name), 0 if keys.first else keys.count_at)
     return Route(table, (keys.first, keys.last, keys.step))
 
 
 def keys_of(name: str, words: Words) -> list[Any]:
     """The keys of a call. A malformed call has none, and its handler will refuse it."""
+    spec = SPECS[name]
     try:
         if name == ONCE:
             inner = str(words[CARRIED]).lower()
             return keys_of(inner, words[CARRIED:]) if inner != ONCE and has_keys(inner) else []
-        if name in _BY_OPTION:
-            return [key for key, _ in ours(words).keys_in(words)]
-        return OURS[name].keys.of(words)
+        if spec.find_keys is not None:
+            return [key for key, _ in spec.find_keys(words)]
+        return (spec.chosen_by(words) if spec.keys == NO_KEYS else spec).keys.of(words)
     except (CommandError, IndexError):
         return []
 
 
-def unsupported(name: str, words: Words) -> CommandError | None:
+def unsupported(spec: CommandSpec, words: Words) -> CommandError | None:
     """The error for a call that cannot work with several groups."""
-    if name in UNSUPPORTED:
-        return CommandError(f"{name.upper()} is not allowed in cluster mode")
-    if name == "publish" and len(str(words[1])) + len(str(words[2])) > RELAY_BYTES_MAX // 2:
-        return CommandError(f"a message to all groups has at most {RELAY_BYTES_MAX // 2:,} bytes")
-    if name in SORTS and (option := ours(words).option_for_all(words)):
-        return CommandError(f"{option} option of SORT denied in Cluster mode.")
-    return None
+    reason = spec.group_refusal and spec.group_refusal(words)
+    return CommandError(reason) if reason else None

@@ -15,30 +15,20 @@ from pyraft_fast.compiled import mypyc_attr
 from pyraft_fast.errors import ClusterDown, CommandError, CrossSlot, RaftException, TryAgain
 from pyraft_fast.limits import SLOTS
 from pyraft_fast.sharding.codec import decode, encode
-from pyraft_fast.sharding.keys import (
-    FLUSHES,
-    LISTINGS,
-    REFUSABLE,
-    has_keys,
-    keys_of,
-    make_route,
-    unsupported,
-)
+from pyraft_fast.sharding.keys import has_keys, keys_of, make_route, unsupported
 from pyraft_fast.sharding.state import ENTRY, FIRST, FROZEN, KEY, STORE, State
 from pyraft_fast.sharding.topology import Topology
 from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.data.agreement import unpinned
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.gate import WAIT, Caller, Signature
-from pyraft_fast.worker.records import OURS
+from pyraft_fast.worker.spec import SPECS
 from pyraft_fast.worker.words import Handler, Words
 
 # The status of a slot. Commands run in the first two.
 SERVED, LEAVING, HALTED, ARRIVING, ELSEWHERE = range(5)
 WAIT_SECONDS: Final = 1.5  # for a move to finish, or for the group to join
 BRIEF_WAIT_SECONDS: Final = 0.05  # keeps clients from spinning
-# A group that has not joined does not know the cluster's users, so it runs nothing else.
-BEFORE_JOINING: Final = frozenset({"multi", "ping", "quit", "raft.link", "reset"})
 
 
 def _shows_map(name: str, words: Words) -> bool:
@@ -160,7 +150,7 @@ class Router:
 
     def route(self, name: str) -> Route | None:
         """The route of a command that has keys."""
-        if name not in self._routes and self.state is not None and name in OURS:
+        if name not in self._routes and self.state is not None and name in SPECS:
             self._routes[name] = make_route(name, self.table) if has_keys(name) else None
         return self._routes.get(name)
 
@@ -195,19 +185,19 @@ class Router:
             return None
         if self.state is None or not self.state.cluster:
             return self._admit_early(caller, command)
-        name = command.name
+        name, spec = command.name, command.spec
         slot = self.slot(name, words)
         if slot == NO_SLOT:
             # If a group stays silent, the map lists it anyway: clients refuse one that has gaps.
             is_early = bool(self.topology.awaited) and _shows_map(name, words)
             if is_early and self._wait(caller, self._not_joined()) is WAIT:
                 return WAIT
-            if name in self.commands or name in FLUSHES:
+            if name in self.commands or spec.keyspace == "flush":
                 if caller.is_queueing:
                     return CommandError("Command not allowed inside a transaction")
-            elif name not in REFUSABLE and self.route(name) is None:
+            elif spec.group_refusal is None and self.route(name) is None:
                 self._gate.keyless.add(name)
-            return unsupported(name, words)
+            return unsupported(spec, words)
         if slot == CROSS_SLOT:
             return CrossSlot()
         status = self.table[slot]
@@ -230,7 +220,7 @@ class Router:
         uses_data = command.read or command.write
         if not uses_data and (self._gate.startup is not None or not caller.is_client):
             return None  # the gate's rules for a starting node have allowed it
-        if command.name in BEFORE_JOINING:
+        if command.spec.before_joining:  # the group does not know the cluster's users yet
             return None
         return self._wait(caller, self._not_joined())
 
@@ -311,10 +301,10 @@ class Router:
 
     def _admit_from_script(self, command: Signature, words: Words) -> RaftException | None:
         """Keep a script in one slot. It can store these errors, so they name no address."""
-        name = command.name
-        if name in LISTINGS or name in FLUSHES:
+        name, spec = command.name, command.spec
+        if spec.keyspace and spec.group_refusal is None:
             return CommandError(f"{name.upper()} is not allowed from scripts in cluster mode")
-        error, slot = unsupported(name, words), self.slot(name, words)
+        error, slot = unsupported(spec, words), self.slot(name, words)
         if error is not None or slot == NO_SLOT:
             return error
         if slot == CROSS_SLOT or self._script_slot not in (NO_SLOT, slot):
@@ -322,7 +312,7 @@ class Router:
         if self.table[slot] > LEAVING:
             return CommandError("Script attempted to access a non local key in a cluster node")
         self._confine_script(slot)
-        if name not in self._gate.script_routes and name not in REFUSABLE:
+        if name not in self._gate.script_routes and spec.group_refusal is None:
             self._gate.script_routes[name] = make_route(name, self._script_table)
         return None
 

@@ -13,8 +13,7 @@ from pyraft_fast.log import LogItem
 from pyraft_fast.machines.following import Changes, Condition
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.node import RaftNode
-from pyraft_fast.serving.replica.rows import is_ours
-from pyraft_fast.worker.marks import marks_of
+from pyraft_fast.worker.spec import Source, declared
 from pyraft_fast.worker.table import CALLBACKS
 
 M = TypeVar("M", bound=Machine)
@@ -117,7 +116,7 @@ def handlers_of(node: RaftNode) -> dict[str, Any]:
     return {
         name: entry
         for name, entry in sorted(entries.items())
-        if not (is_ours(entry[0]) or marks_of(entry[0]).machine)
+        if declared(entry[0]).source is Source.HANDLER
     }
 
 

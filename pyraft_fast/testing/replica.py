@@ -38,7 +38,6 @@ from pyraft_fast.serving.replica.reads import ReadQueue
 from pyraft_fast.serving.replica.roles import LETTERS, NO_ROLE
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
 from pyraft_fast.serving.replica.rows import Rows
-from pyraft_fast.serving.upgrades.programs import is_built_in
 from pyraft_fast.serving.upgrades.versions import VersionOwner, Versions
 from pyraft_fast.storage.disk import OsDisk
 from pyraft_fast.storage.snapshot import write_snapshot
@@ -49,7 +48,7 @@ from pyraft_fast.testing.replies import NextChange, Reply, Time
 from pyraft_fast.worker.commands.once import Once
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, unpinned
 from pyraft_fast.worker.data.copies import copied
-from pyraft_fast.worker.records import OURS
+from pyraft_fast.worker.spec import SPECS, UNDESCRIBED, CommandSpec
 from pyraft_fast.worker.waiting import Look
 from pyraft_fast.worker.worker import MergedWorker
 
@@ -101,7 +100,7 @@ class SameProgram(Versions):
 
     def logged(self, offset: int, name: str, own: Function | None) -> Function | None:
         """See `Versions`."""
-        if own is None or offset == SYSTEM_OFFSET or is_built_in(name.lower(), own):
+        if own in (None, SPECS.get(name.lower(), UNDESCRIBED).function) or offset == SYSTEM_OFFSET:
             return super().logged(offset, name, own)
         return own
 
@@ -110,7 +109,7 @@ class SameProgramOnce(Once):
     """The log does not list the program's commands, so the gate's check of them has to do."""
 
     def _limits_of(self, word: Any) -> tuple[int, int]:
-        return super()._limits_of(word) if str(word).lower() in OURS else (0, UNLIMITED)
+        return super()._limits_of(word) if str(word).lower() in SPECS else (0, UNLIMITED)
 
 
 class Reads(Rows):
@@ -118,8 +117,8 @@ class Reads(Rows):
 
     history: History
 
-    def _reading(self, function: Function) -> Function:
-        run = super()._reading(function)
+    def _reading(self, spec: CommandSpec, function: Function) -> Function:
+        run = super()._reading(spec, function)
 
         def read(node: Any, words: Any) -> Any:
             try:

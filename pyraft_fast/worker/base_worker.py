@@ -23,11 +23,11 @@ from pyraft_fast.worker.admin import (
     raft_control,
     sentinel,
 )
+from pyraft_fast.worker.admin.host import Node
 from pyraft_fast.worker.commands import eviction, once, publishing
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.spec import ADMIN, Commands
 from pyraft_fast.worker.words import (
     Words,
-    alone,
     integer,
 )
 from pyraft_fast.worker.worker import RespProtocol, Worker
@@ -39,32 +39,36 @@ NO_VOTE: Final = ("learner", "observer")
 
 
 @COMMANDS.local(
-    "PING [message]", "1.0.0", "Returns PONG or the message.", most=1, group="connection"
-)
-def do_ping(node: Any, words: Words) -> Any:
+    "PING [message]", "1.0.0", "Returns PONG or the message.", most=1, group="connection",
+    fast=True, before_joining=True, harmless=True, at_once=True,
+)  # fmt: skip
+def do_ping(node: Node, words: Words) -> Any:
     return words[1] if len(words) > 1 else PONG
 
 
-@COMMANDS.local("ECHO message", "1.0.0", "Returns the message.", group="connection")
-def do_echo(node: Any, words: Words) -> Any:
+@COMMANDS.local(
+    "ECHO message", "1.0.0", "Returns the message.", group="connection", fast=True, harmless=True,
+    at_once=True,
+)  # fmt: skip
+def do_echo(node: Node, words: Words) -> Any:
     return words[1]
 
 
-@COMMANDS.local("TIME", "2.6.0", "Returns this node's time.")
-def do_time(node: Any, words: Words) -> list[str]:
-    alone(words)
+@COMMANDS.local(
+    "TIME", "2.6.0", "Returns this node's time.", fast=True, acl="", harmless=True, inline=True
+)
+def do_time(node: Node, words: Words) -> list[str]:
     # This node's own clock, for people and health checks: no log entry ever sees it.
     seconds, nanoseconds = divmod(time.time_ns(), 1_000_000_000)
     return [str(seconds), str(nanoseconds // 1000)]
 
 
 @COMMANDS.local(
-    "WAIT numreplicas timeout",
-    "3.0.0",
-    "Returns how many other nodes have all acknowledged writes.",
-    group="generic",
-)
-def do_wait(node: Any, words: Words) -> int:
+    "WAIT numreplicas timeout", "3.0.0",
+    "Returns how many other nodes have all acknowledged writes.", group="generic", acl="connection",
+    inline=True,
+)  # fmt: skip
+def do_wait(node: Node, words: Words) -> int:
     """Return how many other nodes must have every acknowledged write: a majority minus one."""
     integer(words[1])
     if integer(words[2], "timeout is not an integer or out of range") < 0:
@@ -73,19 +77,27 @@ def do_wait(node: Any, words: Words) -> int:
     return len(voters) // 2
 
 
-@COMMANDS.local("READWRITE", "3.0.0", "Accepted; every node answers reads.", group="cluster")
-@COMMANDS.local("READONLY", "3.0.0", "Accepted; every node answers reads.", group="cluster")
-def do_ok(node: Any, words: Words) -> bool:
+@COMMANDS.local(
+    "READWRITE", "3.0.0", "Accepted; every node answers reads.", group="cluster", fast=True,
+    acl="connection", at_once=True,
+)  # fmt: skip
+@COMMANDS.local(
+    "READONLY", "3.0.0", "Accepted; every node answers reads.", group="cluster", fast=True,
+    acl="connection", at_once=True,
+)  # fmt: skip
+def do_ok(node: Node, words: Words) -> bool:
     return True
 
 
-@COMMANDS.local("DEBUG subcommand ...", "1.0.0", "Refused.")
-def do_debug(node: Any, words: Words) -> Any:
+@COMMANDS.local("DEBUG subcommand ...", "1.0.0", "Refused.", acl=ADMIN)
+def do_debug(node: Node, words: Words) -> Any:
     raise CommandError("DEBUG command not allowed")
 
 
-@COMMANDS.local("LOLWUT [VERSION version]", "5.0.0", "Shows the version.")
-def do_lolwut(node: Any, words: Words) -> Verbatim:
+@COMMANDS.local(
+    "LOLWUT [VERSION version]", "5.0.0", "Shows the version.", fast=True, acl="read", inline=True
+)
+def do_lolwut(node: Node, words: Words) -> Verbatim:
     return Verbatim(f"One log, many nodes.\npyraft-fast ver. {VERSION}\n")
 
 
@@ -98,6 +110,6 @@ class BaseWorker(Worker):
             acl, acting, cluster, command, config, eviction, info, machine_state, memory, once,
             publishing, raft_control, sentinel,
         ):  # fmt: skip
-            self.handler.update(module.COMMANDS.table())
-        self.handler.update(COMMANDS.table())
+            self._add_commands(module.COMMANDS)
+        self._add_commands(COMMANDS)
         self.set_protocol(RespProtocol())

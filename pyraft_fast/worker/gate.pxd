@@ -4,6 +4,7 @@ from pyraft_fast._routing cimport Route
 
 
 cdef class Signature:
+    cdef public object spec
     cdef public str name
     cdef public Py_ssize_t least
     cdef public Py_ssize_t most
@@ -23,6 +24,7 @@ cdef class Caller:
     cdef public double wait_seconds
     cdef public bint is_nested
     cdef public bint is_client
+    cdef public bint is_guest
     cdef public bint is_authenticated
     cdef public bint is_restricted
     cdef public bint is_queueing

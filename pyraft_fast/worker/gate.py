@@ -6,12 +6,15 @@ program sends it. The senders differ only in their `Caller`.
 
 from __future__ import annotations
 
+import sys
 import time
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from pyraft_fast._routing import Route
 from pyraft_fast.errors import HandlerError, Loading, NoAuth, NoPerm, OutOfMemory, RaftException
+from pyraft_fast.worker.spec import READ, UNDESCRIBED, WRITE, CommandSpec
+from pyraft_fast.worker.syntax import ANY
 from pyraft_fast.worker.table import unknown_command
 from pyraft_fast.worker.words import Words, arity_error
 
@@ -20,9 +23,10 @@ LOADING_WAIT_SECONDS: Final = 0.5  # a short load goes unnoticed; in a long one,
 
 
 class Signature:
-    """The facts about a command that the gate checks. `least` and `most` include the name."""
+    """The compiled part of a spec that the gate reads. `least` and `most` include the name."""
 
     def __init__(self, name: str, least: int, most: int) -> None:
+        self.spec = UNDESCRIBED
         self.name = name
         self.least = least
         self.most = most
@@ -38,6 +42,21 @@ class Signature:
         self.prepare: Callable[[list[Any]], None] | None = None
         self.route: Route | None = None  # with several groups, the quick test of its slot
 
+    def follow(self, spec: CommandSpec) -> None:
+        """Take on the facts of a spec."""
+        self.spec = spec
+        self.least, self.most = spec.least + 1, sys.maxsize if spec.most == ANY else spec.most + 1
+        self.write, self.read = spec.kind == WRITE, spec.kind == READ
+        self.needs_data, self.before_auth = spec.needs_data, spec.before_auth
+        self.is_internal = spec.is_internal
+
+
+def signature_of(spec: CommandSpec) -> Signature:
+    """Prepare a command for the gate."""
+    signature = Signature(spec.name, 0, 0)
+    signature.follow(spec)
+    return signature
+
 
 class Caller:
     """The facts about a sender that the gate checks. The defaults describe the program itself."""
@@ -46,6 +65,7 @@ class Caller:
         self.wait_seconds = wait_seconds  # for data that are loading
         self.is_nested = is_nested  # a script or handler, whose own command is already running
         self.is_client = False
+        self.is_guest = False  # a client of an additional worker, which calls from its own thread
         self.is_authenticated = True
         self.is_restricted = False  # then `denial` is asked
         self.is_queueing = False  # between MULTI and EXEC
@@ -154,7 +174,7 @@ class Gate:
                     return self.closed
                 if self.loading:
                     return self.wait(caller, still_loading(), caller.wait_seconds)
-            if self.paused_until and caller.is_client and self._is_paused(command, words):
+            if self.paused_until and self._is_paused(caller, command, words):
                 return WAIT
         if self.is_full and not caller.is_resuming and _may_grow(command, words):
             return out_of_memory()
@@ -172,6 +192,10 @@ class Gate:
         now = self.clock()
         self.pauses_all = pauses_all or (self.pauses_all and now < self.paused_until)
         self.paused_until = max(self.paused_until, now + seconds)
+
+    def unpause(self) -> None:
+        """End a pause."""
+        self.paused_until = 0.0
 
     def unavailable(self) -> RaftException | None:
         """The reason why no command can use the data now, if there is one."""
@@ -197,11 +221,14 @@ class Gate:
             caller.waits_since, caller.deadline = now, now + seconds
         return WAIT if now < caller.deadline else error
 
-    def _is_paused(self, command: Signature, words: Words) -> bool:
-        if self.clock() >= self.paused_until or self.closed is not None:
-            self.paused_until = 0.0
+    def _is_paused(self, caller: Caller, command: Signature, words: Words) -> bool:
+        if not (caller.is_client or caller.is_guest):
             return False
-        is_unpause = command.name == "client" and words[1].lower() == "unpause"
+        if self.clock() >= self.paused_until or self.closed is not None:
+            if caller.is_client:
+                self.unpause()
+            return False
+        is_unpause = command.spec.chosen_by(words).name == "client|unpause"
         return command.write or (self.pauses_all and not (is_unpause or command.before_auth))
 
 

@@ -1,6 +1,6 @@
 """Decides which writes may need more memory. A full node refuses those.
 
-A command's record states this in `grows`: True, False, or a function of the node and the command
+A command's spec states this in `grows`: True, False, or a function of the node and the command
 that changes nothing. A program's own commands count as growing unless they are marked `no_growth`.
 
 A script must do the same on every node, so one full node cannot stop it halfway. We therefore
@@ -13,8 +13,8 @@ from __future__ import annotations
 import re
 from typing import Any, Final, TypeVar
 
-from pyraft_fast.worker.marks import mark, marks_of
-from pyraft_fast.worker.records import OURS, WRITE
+from pyraft_fast.worker.data.store import Context
+from pyraft_fast.worker.spec import SPECS, WRITE, CommandSpec, declare
 from pyraft_fast.worker.words import Handler, Words, option
 
 HandlerT = TypeVar("HandlerT", bound=Handler)
@@ -29,20 +29,20 @@ def no_growth(handler: HandlerT) -> HandlerT:
     @no_growth
     def do_forget(node, words): ...
     """
-    mark(handler, grows=False)
+    declare(handler, grows=False)
     return handler
 
 
-def may_grow(handler: Handler, node: Any, words: Words) -> bool:
+def may_grow(spec: CommandSpec, context: Any, words: Words) -> bool:
     """Whether a write may take more memory."""
-    grows = marks_of(handler).grows
-    return grows if isinstance(grows, bool) else bool(grows(node, words))
+    grows = spec.grows
+    return grows if isinstance(grows, bool) else bool(grows(context, words))
 
 
 def of_verbs(*verbs: str) -> Handler:
     """For a command that grows only with one of these subcommands."""
 
-    def grows(node: Any, words: Words) -> bool:
+    def grows(context: Context, words: Words) -> bool:
         return option(words[1]) in verbs
 
     return grows
@@ -51,9 +51,9 @@ def of_verbs(*verbs: str) -> Handler:
 def of_carried(at: int) -> Handler:
     """For a command that wraps the built-in command starting at word `at`."""
 
-    def grows(node: Any, words: Words) -> bool:
-        command = OURS.get(str(words[at]).lower())
-        return command is not None and may_grow(command.function, node, words[at:])
+    def grows(context: Context, words: Words) -> bool:
+        command = SPECS.get(str(words[at]).lower())
+        return command is not None and may_grow(command, context, words[at:])
 
     return grows
 
@@ -66,23 +66,23 @@ def of_text(script: str) -> bool:
     named = [match[2].lower() for match in _NAMED.finditer(script)]
     if len(named) != len(_CALL.findall(script)):
         return True  # `redis.call` is aliased, or a command name is computed
-    called = [OURS[name] for name in named if name in OURS]
-    return any(one.kind == WRITE and marks_of(one.function).grows is not False for one in called)
+    called = [SPECS[name] for name in named if name in SPECS]
+    return any(one.kind == WRITE and one.grows is not False for one in called)
 
 
-def of_script(node: Any, words: Words) -> bool:
+def of_script(context: Context, words: Words) -> bool:
     """For EVAL."""
     return of_text(str(words[1]))
 
 
-def of_loaded(node: Any, words: Words) -> bool:
+def of_loaded(context: Context, words: Words) -> bool:
     """For EVALSHA. An unknown script does not run, so it cannot grow."""
-    return of_text(node.store.scripts.get(str(words[1]).lower(), ""))
+    return of_text(context.store.scripts.get(str(words[1]).lower(), ""))
 
 
-def of_function(node: Any, words: Words) -> bool:
+def of_function(context: Context, words: Words) -> bool:
     """For FCALL. Every call in the function's library counts."""
-    found = node.store.libraries.find(str(words[1]))
+    found = context.store.libraries.find(str(words[1]))
     if found is None:
         return False
     library, function = found

@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from pyraft_fast.worker.marks import mark, marks_of
+from pyraft_fast.worker.data.store import Context
+from pyraft_fast.worker.spec import declare
 from pyraft_fast.worker.words import Handler, Words
 
 Own = Callable[[Any, Any], Any]  # a user's handler, which usually annotates its words as list[str]
@@ -26,22 +27,17 @@ def idle(answer: Own) -> Callable[[HandlerT], HandlerT]:
     """
 
     def say(handler: HandlerT) -> HandlerT:
-        mark(handler, idle=answer)
+        declare(handler, idle=answer)
         return handler
 
     return say
 
 
-def idle_answer_of(function: Callable[..., Any]) -> Handler | None:
-    """Return the function that `idle` registered for this handler, if any."""
-    return marks_of(function).idle
-
-
 def missing(reply: Callable[[], Any]) -> Handler:
     """For commands whose only argument is a key: answer `reply()` if it does not exist."""
 
-    def answer(node: Any, words: Words) -> Any:
-        if len(words) == 2 and node.store.find(words[1]) is None:
+    def answer(context: Context, words: Words) -> Any:
+        if len(words) == 2 and context.store.find(words[1]) is None:
             return reply()
         return NotImplemented
 
@@ -58,8 +54,8 @@ def has_none(members: Callable[[Any], Any]) -> Handler:
     `members(value)` must return a container that supports `in`.
     """
 
-    def answer(node: Any, words: Words) -> Any:
-        value = node.store.find(words[1])
+    def answer(context: Context, words: Words) -> Any:
+        value = context.store.find(words[1])
         if value is None:
             return 0
         known = members(value)
@@ -73,14 +69,14 @@ def has_none(members: Callable[[Any], Any]) -> Handler:
     return answer
 
 
-def present(node: Any, words: Words) -> Any:
+def present(context: Context, words: Words) -> Any:
     """Answer 0 if the key exists."""
-    return 0 if node.store.has(words[1]) else NotImplemented
+    return 0 if context.store.has(words[1]) else NotImplemented
 
 
-def no_keys(node: Any, words: Words) -> Any:
+def no_keys(context: Context, words: Words) -> Any:
     """Answer 0 if none of the keys exists."""
-    store = node.store
+    store = context.store
     for key in words[1:]:
         if key in store.data and store.check_ttl(key):
             return NotImplemented

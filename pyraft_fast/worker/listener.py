@@ -10,25 +10,27 @@ from __future__ import annotations
 
 import logging
 import socket
-import sys
 import threading
 import time
 from typing import Any, Final
 
 from pyraft_fast.errors import HandlerError, Loading, NoPerm, RaftException
+from pyraft_fast.limits import LEADERLESS_SECONDS_MAX
 from pyraft_fast.protocol.replies import Map, Status
 from pyraft_fast.protocol.resp import resp_io
 from pyraft_fast.worker.acl.users import DEFAULT, Users
 from pyraft_fast.worker.admin.info import REDIS_VERSION
 from pyraft_fast.worker.admin.passwords import authenticate, greet, no_auth
-from pyraft_fast.worker.gate import Caller, Signature
-from pyraft_fast.worker.table import Row, http_error, is_http, unknown_command
+from pyraft_fast.worker.gate import WAIT, Caller, Signature, signature_of
+from pyraft_fast.worker.spec import CommandSpec
+from pyraft_fast.worker.table import http_error, is_http, unknown_command
 
 logger = logging.getLogger("pyraft_fast.worker")
 
 CONNECTIONS_MAX: Final = 1024
 _BACKLOG: Final = 128
 _READ_SECONDS: Final = 1.0
+_RETRY_SECONDS: Final = 0.01  # while the gate holds a command
 _CONTROL: Final = ("bypass", "quit", "quit_after_send")
 
 
@@ -123,8 +125,8 @@ class Guest(Caller):
     """The user and protocol state of one connection."""
 
     def __init__(self, pio: Any, users: Users) -> None:
-        super().__init__()
-        self.is_restricted = True
+        super().__init__(LEADERLESS_SECONDS_MAX)
+        self.is_guest = self.is_restricted = True
         self._pio = pio
         self._users = users
         self._name = DEFAULT
@@ -180,14 +182,14 @@ def serve(worker: Any, node: Any, sock: socket.socket) -> None:
                 words = words.split()
             if not words or words == [""]:
                 continue
-            row = worker.table.resolve(str(words[0]))
+            spec = worker.table.resolve(str(words[0]))
             if isinstance(pio, resp_io):
-                pio.source = row
+                pio.source = spec
             if not users.are_current.wait(_READ_SECONDS):
                 pio.write(Loading("the node has not caught up with its cluster; try again soon"))
                 continue
             caller = caller or Guest(pio, users)
-            reply = _answer(worker, node, caller, row, words)
+            reply = _answer(worker, node, caller, spec, words)
             if not (isinstance(reply, dict) and any(name in reply for name in _CONTROL)):
                 pio.write(reply)
                 continue
@@ -201,14 +203,18 @@ def serve(worker: Any, node: Any, sock: socket.socket) -> None:
         pio.close()
 
 
-def _answer(worker: Any, node: Any, caller: Guest, row: Row | None, words: Any) -> Any:
+def _answer(worker: Any, node: Any, caller: Guest, spec: CommandSpec | None, words: Any) -> Any:
     """The reply to one command, errors included."""
-    if (row is None or not row.fits(len(words) - 1)) and is_http(words):
+    if (spec is None or not spec.fits(len(words) - 1)) and is_http(words):
         return {"quit_after_send": http_error()}
-    if row is None or not caller.is_authenticated:
+    if spec is None or not caller.is_authenticated:
         return caller.greet(words)
-    command = Signature(row.name, row.min + 1, row.max + 1 if row.max > 0 else sys.maxsize)
-    refusal = node.store.databases.gate.admit(caller, command, words)
+    gate, command = node.store.databases.gate, signature_of(spec)
+    caller.deadline = 0.0
+    while (refusal := gate.admit(caller, command, words)) is WAIT:
+        if worker.shutdown_flag:
+            return {"quit": True}
+        time.sleep(_RETRY_SECONDS)
     if refusal is not None:
         return refusal
     try:
@@ -216,5 +222,5 @@ def _answer(worker: Any, node: Any, caller: Guest, row: Row | None, words: Any) 
     except RaftException as error:
         return error
     except Exception as error:
-        logger.exception("handler %s failed", row.name)
-        return HandlerError(f"handler {row.name!r} failed: {type(error).__name__}: {error}")
+        logger.exception("handler %s failed", spec.name)
+        return HandlerError(f"handler {spec.name!r} failed: {type(error).__name__}: {error}")

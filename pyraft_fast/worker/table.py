@@ -1,4 +1,4 @@
-"""Handler tables, as users write them and as serving looks them up.
+"""Handler tables, as users write them. This module adapts them to specs.
 
 As in pyraft, a table maps a lower-case name to `[function, flags, min, max]`. With the flag `e` or
 `w` a command goes through the log, with `r` it is a linearizable read, and with `a` it runs at once
@@ -17,8 +17,9 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.worker.data.agreement import unpinned
-from pyraft_fast.worker.marks import marks_of
-from pyraft_fast.worker.words import Words, arity_error, cited
+from pyraft_fast.worker.spec import LOCAL, READ, WRITE, CommandSpec, declared, spec_for
+from pyraft_fast.worker.syntax import ANY
+from pyraft_fast.worker.words import Words, cited
 
 CALLBACKS: Final = frozenset(
     {
@@ -37,36 +38,20 @@ _FLAGS: Final = frozenset("rwea")
 _LOGGED: Final = frozenset("we")
 HTTP: Final = frozenset({"post", "host:"})
 ARGUMENTS_SHOWN: Final = 128  # characters of an unknown command's words in the error
-_ROWS_MAX: Final = 8192  # spellings of names kept for quick lookup
+_CACHED_MAX: Final = 8192  # spellings of names kept for quick lookup
 
 
-class Row:
-    """One command, ready to run: flags as booleans, limits as counts of words."""
+def entry_of(spec: CommandSpec) -> list[Any]:
+    """A command's entry in a handler table."""
+    flags = "a" if spec.local else "we" if spec.logged else "r"
+    return [spec.function, flags, spec.least, max(0, spec.most)]
 
-    __slots__ = ("flags", "function", "local", "logged", "max", "min", "name", "write")
 
-    def __init__(self, name: str, entry: Any) -> None:
-        self.name = name
-        self.function: Callable[[Any, Words], Any] = entry[0]
-        self.flags: str = entry[1]
-        self.min: int = entry[2]
-        self.max: int = entry[3]
-        self.local = "a" in self.flags
-        self.write = "w" in self.flags
-        self.logged = not self.local and ("e" in self.flags or self.write)
-
-    def fits(self, params: int) -> bool:
-        """Whether the command accepts `params` arguments."""
-        return params >= self.min and (self.max <= 0 or params <= self.max)
-
-    def arity_error(self) -> CommandError:
-        """The error for a wrong number of arguments."""
-        return arity_error(self.name)
-
-    @property
-    def arity(self) -> int:
-        """Redis' arity: words with the name, negative for "at least"."""
-        return self.min + 1 if self.max == self.min > 0 else -(self.min + 1)
+def spec_of(name: str, entry: Any) -> CommandSpec:
+    """The opposite of `entry_of`."""
+    function, flags, least, most = entry
+    kind = LOCAL if "a" in flags else READ if _LOGGED.isdisjoint(flags) else WRITE
+    return spec_for(name, function, kind, least, most if most > 0 else ANY)
 
 
 class Entry(list[Any]):
@@ -198,52 +183,53 @@ class HandlerDict(dict[str, Any]):
 
 
 class Table:
-    """Looks up names in a worker's tables, and caches the result until a table changes.
+    """Looks up names in a worker's tables, and caches the result until a table changes."""
 
-    `rows` is the cache, keyed by names as clients typed them. On a miss, call `resolve`.
-    """
-
-    __slots__ = ("_find", "_lock", "_names", "rows")
+    __slots__ = ("_find", "_lock", "_made", "_names", "_spelled")
 
     def __init__(self, find: Callable[[str], Any], names: Callable[[], Iterable[str]]) -> None:
-        self.rows: dict[str, Row] = {}
+        self._spelled: dict[str, CommandSpec] = {}  # by name as typed
+        # Each spec with what it was made from, so that a change costs only one new spec.
+        self._made: dict[str, tuple[list[Any], CommandSpec]] = {}
         self._find = find
         self._names = names
         self._lock = threading.Lock()
 
-    def resolve(self, name: str) -> Row | None:
-        """The row for `name` in any case, or None for unknown names and callbacks."""
-        row = self.rows.get(name)
-        return row if row is not None else self._resolve(name)
+    def resolve(self, name: str) -> CommandSpec | None:
+        """The spec for `name` in any case, or None for unknown names and callbacks."""
+        return self._spelled.get(name) or self._resolve(name)
 
-    def _resolve(self, name: str) -> Row | None:
+    def _resolve(self, name: str) -> CommandSpec | None:
         low = name.lower()
         if low in CALLBACKS:
             return None
-        with self._lock:  # so that a change in another thread cannot leave an old row behind
+        with self._lock:  # so that a change in another thread cannot leave an old spec behind
             entry = self._find(low)
             if entry is None and "@" in low:  # a machine's command, pinned to a version
                 low = unpinned(low)
                 entry = self._find(low)
-                if entry is not None and not marks_of(entry[0]).machine:
+                if entry is not None and not declared(entry[0]).machine:
                     return None
             if entry is None:
                 return None
-            if len(self.rows) >= _ROWS_MAX:
-                self.rows.clear()
-            row = self.rows[name] = Row(low, entry)
-            return row
+            if max(len(self._spelled), len(self._made)) >= _CACHED_MAX:
+                self._spelled.clear()
+                self._made.clear()
+            parts, made = [id(entry[0]), *entry[1:], declared(entry[0])], self._made.get(low)
+            if made is None or made[0] != parts:
+                made = self._made[low] = parts, spec_of(low, entry)
+            self._spelled[name] = made[1]
+            return made[1]
 
     def forget(self) -> None:
         """Clear the cache after a table has changed."""
         with self._lock:
-            self.rows.clear()
+            self._spelled.clear()
 
-    def all_rows(self) -> list[Row]:
+    def specs(self) -> list[CommandSpec]:
         """Every command, sorted by name."""
-        names = sorted(set(self._names()) - CALLBACKS)
-        rows = (self.resolve(name) for name in names)
-        return [row for row in rows if row is not None]
+        found = map(self.resolve, sorted(set(self._names()) - CALLBACKS))
+        return [spec for spec in found if spec is not None]
 
 
 def is_http(words: Words) -> bool:
@@ -260,7 +246,7 @@ def http_error() -> CommandError:
 
 
 def unknown_command(words: Words) -> CommandError:
-    """The error for a command without a row, worded as Redis does."""
+    """The error for a command without a spec, worded as Redis does."""
     shown = ""
     for word in words[1:]:
         if len(shown) >= ARGUMENTS_SHOWN:

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
-from pyraft_fast.worker.marks import Stated, mark, marks_of
+from pyraft_fast.worker.spec import Stated, declare
 
 Own = Callable[[Any, Any], Any]  # a user's handler
 HandlerT = TypeVar("HandlerT", bound=Own)
@@ -41,12 +41,7 @@ def version(
             )
 
     def say(handler: HandlerT) -> HandlerT:
-        mark(handler, stated=Stated(number, functions))
+        declare(handler, stated=Stated(number, functions))
         return handler
 
     return say
-
-
-def stated_of(function: Callable[..., Any]) -> Stated | None:
-    """Return what `@version` declared for this exact function."""
-    return marks_of(function).stated

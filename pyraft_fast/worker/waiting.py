@@ -19,7 +19,7 @@ from typing import Any, Final, TypeVar
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY
-from pyraft_fast.worker.marks import GiveBack, mark, marks_of
+from pyraft_fast.worker.spec import GiveBack, declare
 from pyraft_fast.worker.words import number
 
 Own = Callable[[Any, Any], Any]
@@ -111,7 +111,7 @@ def anything(key: Any, value: Any) -> int:
 
 def may_wait(handler: HandlerT) -> HandlerT:
     """Allow the handler to return `Wait`."""
-    mark(handler, may_wait=True)
+    declare(handler, may_wait=True)
     return handler
 
 
@@ -122,20 +122,10 @@ def may_take(give_back: GiveBack) -> Callable[[HandlerT], HandlerT]:
     """
 
     def say(handler: HandlerT) -> HandlerT:
-        mark(handler, may_wait=True, give_back=give_back)
+        declare(handler, may_wait=True, give_back=give_back)
         return handler
 
     return say
-
-
-def waits(function: Callable[..., Any]) -> bool:
-    """Whether this function itself is marked as one that may return `Wait`."""
-    return marks_of(function).may_wait
-
-
-def give_back_of(function: Callable[..., Any]) -> GiveBack | None:
-    """The function that was passed to `may_take`, if any."""
-    return marks_of(function).give_back
 
 
 def timeout_of(word: Any) -> float | None:

@@ -1,31 +1,22 @@
 """Estimates the reply size of writes that return stored data.
 
 Once a write is in the log, its reply cannot be delayed. So serving asks for an estimate first, and
-holds back a client's writes while too many megabytes of replies are due to it.
+holds back a client's writes while too many megabytes of replies are due to it. An estimator
+changes nothing, and may raise CommandError.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
 
-from pyraft_fast.worker.marks import Weigher, marks_of
+from pyraft_fast.worker.data.store import Context
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet
 from pyraft_fast.worker.words import Words, integer
 
 _SAMPLES: Final = 4
 _ELEMENT_BYTES: Final = 8  # protocol overhead per element
-
-
-def weigher_of(function: Callable[..., Any]) -> tuple[Weigher | None, int]:
-    """Return a handler's estimator, and the fewest words that a command needs to be estimated.
-
-    A command of two words returns a single element. An estimator changes nothing, and may raise
-    CommandError.
-    """
-    marks = marks_of(function)
-    return marks.weigh, marks.weigh_least
 
 
 def element(value: Any) -> int:
@@ -35,55 +26,55 @@ def element(value: Any) -> int:
     return len(value) if isinstance(value, (str, bytes)) else 0
 
 
-def of_old(node: Any, words: Words) -> int:
+def of_old(context: Context, words: Words) -> int:
     """For commands that return their key's string."""
-    view = node.store.data.view(words[1])
+    view = context.store.data.view(words[1])
     return 0 if view is None else int(view.size)
 
 
-def of_old_and_new(node: Any, words: Words) -> int:
+def of_old_and_new(context: Context, words: Words) -> int:
     """For commands that return the string they replace, which a similar write may set first."""
-    return of_old(node, words) + element(words[2])
+    return of_old(context, words) + element(words[2])
 
 
-def of_first(node: Any, words: Words) -> int:
+def of_first(context: Context, words: Words) -> int:
     """For commands that pop from a set or from the head of a list."""
-    value = node.store.data.get(words[1])
-    values = value.items if isinstance(value, RedisSet) else _list(node, words[1])
+    value = context.store.data.get(words[1])
+    values = value.items if isinstance(value, RedisSet) else _list(context, words[1])
     return _some(iter(values), len(values), words)
 
 
-def of_last(node: Any, words: Words) -> int:
+def of_last(context: Context, words: Words) -> int:
     """For commands that pop from the tail of a list."""
-    values = _list(node, words[1])
+    values = _list(context, words[1])
     return _some(reversed(values), len(values), words)
 
 
-def of_lowest(node: Any, words: Words) -> int:
+def of_lowest(context: Context, words: Words) -> int:
     """For commands that pop the lowest members of a sorted set."""
-    value = node.store.data.get(words[1])
+    value = context.store.data.get(words[1])
     if not isinstance(value, SortedSet):
         return 0
     return _some(iter(value.members(0, _SAMPLES)), len(value), words)
 
 
-def of_highest(node: Any, words: Words) -> int:
+def of_highest(context: Context, words: Words) -> int:
     """For commands that pop the highest members of a sorted set."""
-    value = node.store.data.get(words[1])
+    value = context.store.data.get(words[1])
     if not isinstance(value, SortedSet):
         return 0
     size = len(value)
     return _some(iter(value.members(max(0, size - _SAMPLES), size, True)), size, words)
 
 
-def of_moved(node: Any, words: Words) -> int:
+def of_moved(context: Context, words: Words) -> int:
     """For commands that return one element from either end of a list."""
-    values = _list(node, words[1])
+    values = _list(context, words[1])
     return max(element(values[0]), element(values[-1])) if values else 0
 
 
-def _list(node: Any, key: Any) -> Any:
-    value = node.store.data.get(key)
+def _list(context: Context, key: Any) -> Any:
+    value = context.store.data.get(key)
     return value if isinstance(value, (RedisList, list)) else ()
 
 

@@ -17,7 +17,7 @@ from pyraft_fast import Machine, RaftNode, read, write
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.worker.data.agreement import Agreement, Meaning, unpinned
-from pyraft_fast.worker.marks import marks_of
+from pyraft_fast.worker.spec import declared
 from pyraft_fast.worker.waiting import Wait
 from tests.machines.orders import Order, Orders, SoldOut, State, Stock
 
@@ -41,7 +41,7 @@ class Bench:
         self.time_ms += 1
         self.node.store.begin(self.time_ms)
         function = self.node.get_handler_func(unpinned(words[0]))
-        applied = None if self.is_called else marks_of(function).applied
+        applied = None if self.is_called else declared(function).applied
         return (applied or function)(self.node, list(words))
 
     def state(self) -> dict[str, Any]:
@@ -200,7 +200,7 @@ def test_a_new_end_is_no_change_and_belongs_to_its_command_alone(run: Bench) -> 
     run("stock.forget", "pen", "10")
     assert not notes.take_hits()
     handler = run.node.get_handler_func("stock.put")
-    assert marks_of(handler).idle(run.node, ["stock.put", "ink", "0"]) == 1
+    assert declared(handler).idle(run.node, ["stock.put", "ink", "0"]) == 1
     run.time_ms += 10_000
     assert run("stock.await_some", "ink", "0") == 1
     assert notes.take_hits(), "it came to its end"
@@ -238,7 +238,7 @@ def test_at_level_2_the_first_write_migrates(tmp_path: Any) -> None:
             return self.euros[item]
 
     run = Bench(RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=[Prices]))
-    stated = marks_of(run.node.get_handler_func("prices.set")).stated
+    stated = declared(run.node.get_handler_func("prices.set")).stated
     assert stated is not None
     assert stated.number == 2
     run.node.store.begin(NOW_MS)

@@ -19,7 +19,7 @@ from pyraft_fast.machines.feed import Feed, Position, read_position
 from pyraft_fast.machines.following import Change, Changes
 from pyraft_fast.machines.table import Table
 from pyraft_fast.worker.data.agreement import Agreement, Meaning
-from pyraft_fast.worker.marks import marks_of
+from pyraft_fast.worker.spec import declared
 from pyraft_fast.worker.waiting import Look
 
 CLUSTER = 0xABCDEF
@@ -263,7 +263,7 @@ def test_a_state_of_an_earlier_version_is_told_as_one_of_this(tmp_path: Path) ->
 
     world = World(tmp_path)
     world.node.machines.add(Lists)
-    stated = marks_of(world.node.get_handler_func("names.put")).stated  # type: ignore[arg-type]
+    stated = declared(world.node.get_handler_func("names.put")).stated  # type: ignore[arg-type]
     assert stated is not None
     stated.earlier[1](world.node, ["names.put", "a", "ann"])
     world.node.store.agree(Agreement(2, {"names.put": Meaning(2, 0, True)}))

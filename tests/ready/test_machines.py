@@ -11,7 +11,7 @@ import pytest
 from pyraft_fast import RaftNode
 from pyraft_fast.errors import CommandError
 from pyraft_fast.ready import Changed, Config, Limits, Queue, Schedule
-from pyraft_fast.worker.marks import marks_of
+from pyraft_fast.worker.spec import declared
 from pyraft_fast.worker.waiting import Wait
 from tests.machines.test_commands import Bench
 
@@ -136,7 +136,7 @@ def test_a_limit_begins_anew_after_its_time(run: Bench) -> None:
     assert run("limits.use", "ann", 3, "60")["is_granted"] == 0
     assert run("limits.use", "bob", 3, "60", 4)["is_granted"] == 0
     assert run("limits.amount", "bob") == 0
-    look = marks_of(run.node.get_handler_func("limits.use")).idle
+    look = declared(run.node.get_handler_func("limits.use")).idle
     assert look(run.node, ["limits.use", "ann", 3, "60"])["left"] == 0, "it needs no entry"
     run.time_ms += 60_000
     assert run("limits.use", "ann", 3, "60")["left"] == 2

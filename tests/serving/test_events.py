@@ -11,6 +11,7 @@ import pytest
 from pyraft_fast.worker.admin.config import change_settings
 from pyraft_fast.worker.commands import strings
 from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import SPECS
 from tests.serving.fake import Client, FakeNode, eventually, running, service
 
 KEY_EVENTS = "PSUBSCRIBE __keyevent@0__:*"
@@ -70,8 +71,10 @@ def test_what_cannot_be_told_makes_no_command_fail(
     def fail(look: events.Look, reply: Any) -> Iterator[events.Event]:
         yield events.GENERIC, "del", look.words[99]
 
-    monkeypatch.setitem(events.RULES, "del", fail)
-    monkeypatch.setitem(events.LOOKS, "incr", lambda look: look.words[99])
+    monkeypatch.setitem(vars(SPECS["del"]), "events", events.Rule(fail))
+    monkeypatch.setitem(
+        vars(SPECS["incr"]), "events", events.Rule(fail, lambda look: look.words[99])
+    )
     script = "redis.call('del', 'a') redis.call('incr', 'a') return redis.call('get', 'a')"
     with (
         running(tmp_path, notify_events="EA") as node,

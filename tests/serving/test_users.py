@@ -56,7 +56,8 @@ def test_a_user_does_what_rules_allow_and_nothing_else(node: FakeNode) -> None:
         "PING": refused("ping"), "FLUSHALL": refused("flushall"), "SHUTDOWN": refused("shutdown"),
         "CONFIG GET x": refused("config|get"), "ACL WHOAMI": refused("acl|whoami"),
         "PUBLISH news 1": 0, "PUBLISH other 1": CHANNEL, "SUBSCRIBE other": CHANNEL,
-        "RAFT INFO": refused("raft"), "GET": "-ERR wrong number of arguments for 'get' command",
+        "RAFT INFO": refused("raft|info"),
+        "GET": "-ERR wrong number of arguments for 'get' command",
         "NONE app:1": "-ERR unknown command 'NONE', with args beginning with: 'app:1' ",
         "SORT app:none BY w*": "-ERR BY option of SORT denied due to insufficient ACL permissions.",
         "GEORADIUS app:1 1 1 1 m STORE x": KEY, "RENAME app:1 x": KEY, "TGET app:1": KEY,
@@ -282,7 +283,7 @@ def test_the_users_of_the_manual_do_what_it_says(node: FakeNode) -> None:
     asked: dict[str, dict[str, Any]] = {
         "shop": {
             "SET shop:1 a": "OK", "SET other 1": KEY, "FLUSHALL": refused("flushall"),
-            "PUBLISH shop:a 1": 0, "PUBLISH a 1": CHANNEL, "RAFT INFO": refused("raft"),
+            "PUBLISH shop:a 1": 0, "PUBLISH a 1": CHANNEL, "RAFT INFO": refused("raft|info"),
         },
         "dashboard": {
             "GET shop:1": "a", "SET shop:1 b": refused("set"), "PING": "PONG", "GETDEL shop:1":

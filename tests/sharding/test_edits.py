@@ -5,13 +5,14 @@ from random import Random
 import pytest
 
 from pyraft_fast.errors import RaftException
-from pyraft_fast.sharding import chunks, edits, effects
+from pyraft_fast.sharding import chunks, edits
 from pyraft_fast.sharding.codec import encode
 from pyraft_fast.sharding.router import Touched
 from pyraft_fast.sharding.state import KEY, STORE
 from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.data.codes import STREAM, freeze
 from pyraft_fast.worker.data.stream_codes import shift_times
+from pyraft_fast.worker.spec import SPECS
 from tests.sharding.test_moves import moving  # noqa: F401
 
 AHEAD_MS = 499_000  # the target's clock
@@ -116,7 +117,9 @@ def test_keys_arrive_as_they_are_whatever_is_written_meanwhile(groups, monkeypat
 
 def test_a_key_is_copied_once_however_it_is_edited(groups):
     (source, target), dice = groups, Random(1)
-    assert {line.split()[0] for line in EDITED} >= effects.REPEATABLE
+    assert {line.split()[0] for line in EDITED} >= {
+        name for name, one in SPECS.items() if one.repeatable
+    }
     fill(source)
     source.router.touched.meets_busy_keys = True
     while send(source, target):

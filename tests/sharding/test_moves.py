@@ -24,7 +24,7 @@ from pyraft_fast.sharding.topology import Report
 from pyraft_fast.storage.snapshot import Meta, read_items, write_snapshot
 from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.records import OURS, READ, WRITE
+from pyraft_fast.worker.spec import READ, SPECS, WRITE, spec_for
 
 UPPER = Slots.share(1, 2)  # has "a" and "d", but not "b"
 
@@ -45,8 +45,8 @@ class Group:
 
     def run(self, line):
         words = line.split()
-        function, writes = OURS[words[0]].function, OURS[words[0]].kind == WRITE
-        return guarded(self.router, words[0], function, function, writes)(self.node, words)
+        spec = SPECS[words[0]]
+        return guarded(self.router, spec, spec.function, spec.logged)(self.node, words)
 
     def changes(self):
         return chunks.take_chunk(self.store, self.router.touched, self.router.touched)
@@ -204,9 +204,9 @@ def test_a_backup_has_each_key_once_whenever_a_move_ends(moving, tmp_path):
         assert backed_up(*paths) == [("b", "1"), ("a", "3")]
 
 
-@pytest.mark.parametrize("handler", [lambda node, words: None, OURS["set"].function])
+@pytest.mark.parametrize("handler", [lambda node, words: None, SPECS["set"].function])
 def test_handlers_that_a_program_adds_later_are_refused(moving, handler):
-    run = guarded(moving[0].router, "put", handler, handler, True)
+    run = guarded(moving[0].router, spec_for("put", handler, WRITE, 2, 2), handler, True)
     with pytest.raises(CommandError, match="its keys are not known"):
         run(moving[0].node, ["put", "a", "1"])
 
@@ -227,7 +227,7 @@ def test_scripts_stay_in_their_slot_however_often_they_call_a_command(moving):
 
 def test_routes_agree_with_the_keys_of_commands_that_count_them():
     dice, table = Random(1), bytearray(16384)
-    names = [name for name, one in OURS.items() if one.keys.count_at and keys.has_keys(name)]
+    names = [name for name, one in SPECS.items() if one.keys.count_at and keys.has_keys(name)]
     pool = ["0", "1", "1", "2", "3", "9", "10", "01", "-1", "", "é", 1, b"1", "{k}a", "{k}b", "x"]
     assert {"evalsha", "lmpop", "zunionstore"} <= set(names)
     for _ in range(20_000):
@@ -238,7 +238,7 @@ def test_routes_agree_with_the_keys_of_commands_that_count_them():
 
 
 def test_every_command_on_data_has_a_rule():
-    """A new command without keys must be put into one of the sets in `sharding.keys`, or here."""
+    """A new command without keys needs a `keyspace` or a `group_refusal`, or belongs here."""
     uses_no_keys = [
         "function",
         "publish",
@@ -249,8 +249,11 @@ def test_every_command_on_data_has_a_rule():
         "raft.upgrade",
         "script",
     ]
-    known = {*uses_no_keys, keys.EVICT, *keys.FLUSHES, *keys.LISTINGS, *keys.UNSUPPORTED}
-    names = {name for name, command in OURS.items() if command.kind in (READ, WRITE)}
+    known = {
+        *uses_no_keys,
+        *(name for name, one in SPECS.items() if one.keyspace or one.group_refusal),
+    }
+    names = {name for name, command in SPECS.items() if command.kind in (READ, WRITE)}
     assert not {name for name in names - known if not keys.has_keys(name)}
 
 

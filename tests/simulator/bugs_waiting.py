@@ -41,8 +41,8 @@ MESSAGES: Final[list[Bug]] = [
         "a node that knows no leader applies messages and tells its subscribers nothing",
         (
             "worker.commands.publishing:do_publish",
-            "= node.store.channels.publish(",
-            "= node.service.shard.role.serving and node.store.channels.publish(",
+            "= context.store.channels.publish(",
+            "= context.service.shard.role.serving and context.store.channels.publish(",
         ),
         seeds=40,
     ),

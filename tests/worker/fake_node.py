@@ -14,6 +14,7 @@ from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.table import unknown_command
 from pyraft_fast.worker.waiting import Wait
+from pyraft_fast.worker.words import arity_error
 from pyraft_fast.worker.worker import MergedWorker, Worker
 
 START_MS = 1_700_000_000_000
@@ -80,7 +81,7 @@ class FakeNode:
         if row is None:
             raise unknown_command(words)
         if not row.fits(len(words) - 1):
-            raise row.arity_error()
+            raise arity_error(row.name)
         if row.logged or self.logs_reads:
             self.index += 1
             self.clock_ms += self.step_ms

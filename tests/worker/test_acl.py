@@ -13,13 +13,13 @@ from pyraft_fast import Machine, read, write
 from pyraft_fast.errors import RaftException
 from pyraft_fast.limits import USER_CHARS_MAX
 from pyraft_fast.machines.commands import Machines
-from pyraft_fast.worker.acl.categories import _SUBCOMMANDS, Catalogue, facts_of
+from pyraft_fast.worker.acl.catalogue import Catalogue
 from pyraft_fast.worker.acl.plans import plan_of
 from pyraft_fast.worker.acl.user import User, hash_of
 from pyraft_fast.worker.acl.users import STORE
 from pyraft_fast.worker.data.agreement import LEVEL, Agreement
 from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.records import OURS
+from pyraft_fast.worker.spec import SPECS
 from tests.samples import sample
 from tests.worker.fake_node import FakeNode, shown
 
@@ -189,13 +189,13 @@ def test_commands_need_the_rights_to_keys_that_they_need_in_redis(their: Any) ->
     by_option = {"set", "sort", "sort_ro", "georadius", "georadiusbymember"}
     theirs, mine = {}, {}
     for name, *_, specs, _ in answer(their, "command"):
-        if specs and name in OURS and name not in by_option and OURS[name].group != "pubsub":
+        if specs and name in SPECS and name not in by_option and SPECS[name].group != "pubsub":
             flags = [set(one[one.index("flags") + 1]) for one in specs]
             theirs[name] = tuple(
                 "R" * ("access" in said) + "W" * bool(said & {"insert", "delete", "update"})
                 for said in flags
             )
-            mine[name] = facts_of(name, OURS[name])[""].access
+            mine[name] = SPECS[name].accesses
     assert len(theirs) > 150
     assert mine == theirs
 
@@ -205,21 +205,12 @@ ONLY_HERE |= {"cluster|cancelslotmigrations", "cluster|getslotmigrations", "clus
 
 
 def test_every_subcommand_has_categories(their: Any) -> None:
-    from pyraft_fast.serving.clients.connection_commands import CLIENT_COMMANDS
-    from pyraft_fast.worker.acl import commands
-    from pyraft_fast.worker.admin import cluster, command
     from pyraft_fast.worker.commands import functions
 
-    assert set(CLIENT_COMMANDS) == set(_SUBCOMMANDS["client"])
-    assert {*commands.HERE, *commands.EVERYWHERE} == set(_SUBCOMMANDS["acl"])
-    assert {name.lower() for name in functions.ARITY} == set(_SUBCOMMANDS["function"])
-    assert {name.lower() for name in (*command._SUBCOMMANDS, "count", "help")} == set(
-        _SUBCOMMANDS["command"]
-    )
-    assert cluster and _SUBCOMMANDS.keys() <= OURS.keys()
+    assert {name.lower() for name in functions.ARITY} == set(SPECS["function"].subcommands)
     with_others = {name.partition("|")[0] for name in answer(their, "acl", "cat", "slow")
                    if "|" in name}  # fmt: skip
-    assert with_others & OURS.keys() <= _SUBCOMMANDS.keys()
+    assert all(SPECS[name].subcommands for name in with_others & SPECS.keys())
 
 
 def test_commands_of_a_program_have_categories_and_need_all_keys_where_none_are_known(
@@ -331,10 +322,9 @@ def test_command_info_has_the_flags_and_key_specs_of_redis(their: Any, node: Fak
 
     def essence(entry: Any) -> Any:
         is_plain = entry[0] not in special and not entry[9] and "pubsub" not in entry[2]
-        arity = -1 if entry[1] == 1 else entry[1]  # handler tables cannot say "no arguments"
-        return arity, compared & set(entry[2]), [spec[-6:] for spec in entry[8] if is_plain]
+        return entry[1], compared & set(entry[2]), [spec[-6:] for spec in entry[8] if is_plain]
 
-    theirs = {one[0]: essence(one) for one in answer(their, "command") if one[0] in OURS}
+    theirs = {one[0]: essence(one) for one in answer(their, "command") if one[0] in SPECS}
     assert {one[0]: essence(one) for one in plain(node.run("command", "info", *theirs))} == theirs
     assert node.run("command", "info", "memory|usage")[0][1:6] == [-3, ["readonly"], 2, 2, 1]
 

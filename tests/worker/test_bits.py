@@ -8,7 +8,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import BULK_BYTES_MAX
 from pyraft_fast.worker.commands import bits
 from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.idle import idle_answer_of
+from pyraft_fast.worker.spec import declared
 from pyraft_fast.worker.words import text
 from tests.worker.fake_node import FakeNode
 
@@ -55,7 +55,7 @@ def test_bitmaps_go_through_snapshots(node: FakeNode) -> None:
 
 
 def test_a_bitfield_that_only_reads_needs_no_log(node: FakeNode) -> None:
-    idle = idle_answer_of(bits.do_bitfield)
+    idle = declared(bits.do_bitfield).idle
     assert idle is not None
     assert idle(node, ["bitfield", "k", "GET", "u8", "0"]) == [0]
     assert idle(node, ["bitfield", "k", "GET", "u8", "0", "SET", "u8", "0", "1"]) is NotImplemented

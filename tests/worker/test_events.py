@@ -10,8 +10,7 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.rdb.payload import dump_value
 from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.notifications.channels import PATTERN, Message
-from pyraft_fast.worker.notifications.events import RULES
-from pyraft_fast.worker.records import OURS, WRITE
+from pyraft_fast.worker.spec import SPECS, WRITE
 from pyraft_fast.worker.words import text
 from tests.worker.fake_node import FakeNode
 from tests.worker.test_differential import FAMILIES, Command, Dealer, of_redis
@@ -47,7 +46,7 @@ class Telling(FakeNode):
             return super().ask(*words)
         self.store.begin(self.clock_ms)
         try:
-            return self.store.changes.observed(row.name, row.function)(self, list(words))
+            return self.store.changes.observed(row, row.function)(self, list(words))
         except RaftException as error:
             return error
 
@@ -135,5 +134,5 @@ def test_same_messages_as_redis_of_streams_and_databases(redis_client: Any, comm
 
 
 def test_every_write_has_its_events() -> None:
-    writes = {name for name, one in OURS.items() if one.kind == WRITE and one.group not in SILENT}
-    assert writes == set(RULES)
+    writes = {name for name, one in SPECS.items() if one.kind == WRITE and one.group not in SILENT}
+    assert writes - {name for name, one in SPECS.items() if one.events} == {"xack"}

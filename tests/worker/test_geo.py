@@ -9,7 +9,7 @@ import pytest
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.worker.commands import geo, trigonometry
-from pyraft_fast.worker.idle import idle_answer_of
+from pyraft_fast.worker.spec import declared
 from tests.worker.fake_node import FakeNode
 
 
@@ -69,7 +69,7 @@ def test_more_places_than_can_be_looked_at_are_refused(
 
 def test_only_store_needs_the_log(node: FakeNode) -> None:
     node.run("geoadd", "k", "15", "37", "here")
-    idle = idle_answer_of(geo.do_georadius)
+    idle = declared(geo.do_georadius).idle
     assert idle is not None
     command = ["georadius", "k", "15", "37", "1", "km"]
     assert idle(node, command) == ["here"]

@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 
 from pyraft_fast.worker.growth import may_grow, of_text
-from pyraft_fast.worker.records import OURS
+from pyraft_fast.worker.spec import SPECS
 from tests.worker.fake_node import FakeNode, shown
 
 
 def test_commands_that_may_grow_are_those_of_redis(node: FakeNode, redis_client: Any) -> None:
     theirs = redis_client.command()
-    names = [name for name in OURS if name in theirs and node.worker.get_handler(name)]
+    names = [name for name in SPECS if name in theirs and node.worker.get_handler(name)]
     ours = {name: flags for name, _, flags, *_ in shown(node.ask("command", "info", *names))}
     assert len(names) > 150
     assert [name for name in names if "denyoom" in ours[name]] == [
@@ -36,7 +36,7 @@ def test_commands_that_may_grow_are_those_of_redis(node: FakeNode, redis_client:
 )
 def test_some_commands_grow_with_some_words(node: FakeNode, line: str, grows: bool) -> None:
     words = line.split()
-    assert may_grow(OURS[words[0].lower()].function, node, words) is grows
+    assert may_grow(SPECS[words[0].lower()], node, words) is grows
 
 
 @pytest.mark.parametrize(

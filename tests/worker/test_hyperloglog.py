@@ -6,12 +6,12 @@ import pytest
 
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.worker.commands import hyperloglog
-from pyraft_fast.worker.idle import idle_answer_of
+from pyraft_fast.worker.spec import declared
 from tests.worker.fake_node import FakeNode
 
 
 def test_elements_that_were_counted_need_no_log(node: FakeNode) -> None:
-    idle = idle_answer_of(hyperloglog.do_pfadd)
+    idle = declared(hyperloglog.do_pfadd).idle
     assert idle is not None
     assert idle(node, ["pfadd", "k", "a"]) is NotImplemented
     assert node.run("pfadd", "k", "a", "b") == 1

@@ -8,7 +8,7 @@ import pytest
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.worker.commands import sorting, subsequence
-from pyraft_fast.worker.idle import idle_answer_of
+from pyraft_fast.worker.spec import declared
 from pyraft_fast.worker.words import text
 from tests.worker.fake_node import FakeNode
 
@@ -34,7 +34,7 @@ def test_parts_of_a_character_make_the_key_that_they_spell(node: FakeNode) -> No
 
 def test_only_store_needs_the_log(node: FakeNode) -> None:
     node.run("rpush", "l", "2", "1")
-    idle = idle_answer_of(sorting.do_sort)
+    idle = declared(sorting.do_sort).idle
     assert idle is not None
     assert idle(node, ["sort", "l"]) == ["1", "2"]
     assert idle(node, ["sort", "l", "STORE", "out"]) is NotImplemented

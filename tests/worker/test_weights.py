@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast.worker.redis_worker import RedisWorker
+from pyraft_fast.worker.spec import declared
 from pyraft_fast.worker.table import CALLBACKS
-from pyraft_fast.worker.weights import weigher_of
 from tests.worker.fake_node import FakeNode
 
 MADE = {
@@ -29,7 +29,7 @@ def weigh_all(node: FakeNode) -> dict[str, list[int]]:
     for name, entry in RedisWorker().handler.items():
         if name in CALLBACKS:
             continue
-        weigh, least = weigher_of(entry[0])
+        weigh, least = declared(entry[0]).weigh, declared(entry[0]).weigh_least
         if weigh is not None:
             counts = range(max(entry[2], least - 1), (entry[3] or 4) + 1)
             said[name] = [weigh(node, [name, "k", *["3"] * (count - 1)]) for count in counts]
@@ -61,7 +61,7 @@ def test_new_entries_for_a_group_are_weighed_as_far_as_they_are_asked_for(node: 
     for _ in range(100):
         node.run("xadd", "k", "*", "ab", "x" * 98)
     node.run("xgroup", "create", "k", "g", "0")
-    weigh, _ = weigher_of(RedisWorker().handler["xreadgroup"][0])
+    weigh = declared(RedisWorker().handler["xreadgroup"][0]).weigh
     words = ["xreadgroup", "GROUP", "g", "ann", "STREAMS", "k", ">"]
     assert weigh(node, words) == 10_000
     assert weigh(node, [*words[:4], "COUNT", "20", *words[4:]]) == 2000

@@ -13,7 +13,7 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.settings import Settings
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker
-from pyraft_fast.worker.table import CALLBACKS, Row
+from pyraft_fast.worker.table import CALLBACKS, spec_of
 from pyraft_fast.worker.worker import MergedWorker, Worker
 from tests.worker.fake_node import FakeNode
 
@@ -36,13 +36,13 @@ def test_users_entries_win_and_changes_are_seen_at_once() -> None:
     assert worker.table.resolve("GET").name == "get"
     worker.handler["get"] = [one, "r", 0, 2]
     row = worker.table.resolve("Get")
-    assert (row.function, row.min, row.max, row.logged) == (one, 0, 2, False)
+    assert (row.function, row.least, row.most, row.logged) == (one, 0, 2, False)
     worker.handler["get"][0] = two
     assert worker.table.resolve("get").function is two
     worker.handler["get"][1] = "we"
     assert worker.table.resolve("get").logged
     del worker.handler["get"]
-    assert worker.table.resolve("get").flags == "r"
+    assert worker.table.resolve("get").kind == "read"
     worker.worker_list[1].handler["get"] = (one, "r", 1, 1)
     assert worker.table.resolve("get").function is one
     worker.worker_list[1].handler = {}
@@ -150,7 +150,7 @@ def test_callbacks_share_the_table_and_stay_off_the_wire() -> None:
         worker.handler[name] = one
         assert worker.table.resolve(name) is None
         assert worker.table.resolve(name.upper()) is None
-    assert not CALLBACKS & {row.name for row in worker.table.all_rows()}
+    assert not CALLBACKS & {row.name for row in worker.table.specs()}
 
 
 @pytest.mark.parametrize(
@@ -159,7 +159,7 @@ def test_callbacks_share_the_table_and_stay_off_the_wire() -> None:
      ("a", False, True), ("", False, False)],
 )  # fmt: skip
 def test_flags(flags: str, logged: bool, local: bool) -> None:
-    row = Row("x", [one, flags, 1, 2])
+    row = spec_of("x", [one, flags, 1, 2])
     assert (row.logged, row.local) == (logged, local)
 
 
@@ -168,10 +168,9 @@ def test_flags(flags: str, logged: bool, local: bool) -> None:
     [(1, 1, {1}, 2), (0, 0, set(range(5)), -1), (2, -1, {2, 3, 4}, -3), (1, 3, {1, 2, 3}, -2)],
 )
 def test_limits(low: int, high: int, fitting: set[int], arity: int) -> None:
-    row = Row("x", [one, "r", low, high])
+    row = spec_of("x", [one, "r", low, high])
     assert {count for count in range(5) if row.fits(count)} == fitting
     assert row.arity == arity
-    assert row.arity_error().wire() == "ERR wrong number of arguments for 'x' command"
 
 
 def test_lookups_of_many_spellings_stay_bounded() -> None:
@@ -182,9 +181,9 @@ def test_lookups_of_many_spellings_stay_bounded() -> None:
             for place, char in enumerate("zremrangebyscore")
         )
         assert table.resolve(name).name == "zremrangebyscore"
-    assert len(table.rows) <= 8192
+    assert len(table._spelled) <= 8192
     assert table.resolve("nosuch") is None
-    assert "nosuch" not in table.rows
+    assert "nosuch" not in table._spelled
 
 
 class LineIo:
@@ -253,6 +252,20 @@ def listening() -> Any:
 
 def connect(worker: Worker) -> socket.socket:
     return socket.create_connection(("127.0.0.1", worker._listener.port), 10)
+
+
+def test_client_pause_holds_the_writes_of_an_extra_worker(listening: Any) -> None:
+    worker, node = listening
+    gate, asked = node.store.databases.gate, threading.Semaphore(0)
+    gate.pause(3600, pauses_all=False)
+    with connect(worker) as sock, sock.makefile("rb") as replies:
+        sock.sendall(b"one\n")
+        assert replies.readline() and node.calls == [2]
+        gate.clock = lambda: asked.release() or 0.0
+        sock.sendall(b"fail x\n")
+        assert all(asked.acquire(timeout=30) for _ in range(3)) and node.calls == [2]
+        gate.unpause()
+        assert b"broken" in replies.readline()
 
 
 def test_an_extra_worker_speaks_its_own_protocol(listening: Any) -> None:

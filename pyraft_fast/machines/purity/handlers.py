@@ -12,8 +12,6 @@ from typing import Any, Final
 
 from pyraft_fast.machines.purity.check import examine
 from pyraft_fast.machines.purity.lookup import Finding
-from pyraft_fast.worker.marks import marks_of
-from pyraft_fast.worker.records import OURS
 from pyraft_fast.worker.worker import Worker
 
 logger = logging.getLogger(__name__)
@@ -47,12 +45,12 @@ class HandlerReview:
             self._review(worker, reviewed)
 
     def _review(self, worker: Worker, reviewed: dict[str, Any]) -> None:
-        for row in worker.table.all_rows():
-            name, function = row.name, row.function
-            if not row.logged or reviewed.get(name) is function:
+        for spec in worker.table.specs():
+            name, function = spec.name, spec.function
+            if not spec.logged or reviewed.get(name) is function:
                 continue
             reviewed[name] = function
-            if marks_of(function).machine or (name in OURS and OURS[name].function is function):
+            if spec.machine or spec.is_built_in:
                 continue
             try:
                 findings = examine_handler(function)

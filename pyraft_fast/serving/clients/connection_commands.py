@@ -8,7 +8,7 @@ Replies match Redis 7.2 (https://redis.io/commands/?group=connection).
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast.address import address_of
@@ -32,9 +32,10 @@ from pyraft_fast.worker.acl.commands import COMMANDS as ACL
 from pyraft_fast.worker.admin.info import REDIS_VERSION
 from pyraft_fast.worker.admin.passwords import authenticate, greet, is_plain, valid_name
 from pyraft_fast.worker.data.databases import database_at
-from pyraft_fast.worker.records import ANY, Commands
+from pyraft_fast.worker.spec import ADMIN, INDIRECT, Commands, sub
+from pyraft_fast.worker.syntax import ANY
 from pyraft_fast.worker.waiting import Unblocked
-from pyraft_fast.worker.words import arity_error, integer, positive, subcommand_error
+from pyraft_fast.worker.words import integer, positive
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.connection import Connection
@@ -46,7 +47,7 @@ SPEAK, SKIP, MUTE = range(3)  # CLIENT REPLY ON, SKIP, OFF
 OK: Final = Status("OK")
 COMMANDS: Final = Commands("connection")
 for _name in ("ping", "echo", "readonly", "readwrite"):  # these can run out of order
-    COMMANDS[_name] = base_worker.COMMANDS[_name]._replace(at_once=True)
+    COMMANDS[_name] = base_worker.COMMANDS[_name]
 
 COMMANDS.update(subscribing.COMMANDS)
 COMMANDS.update(monitoring.COMMANDS)
@@ -57,11 +58,9 @@ Words = list[str]
 
 
 @COMMANDS.connection(
-    "HELLO [protover] [AUTH username password] [SETNAME name]",
-    "6.0.0",
-    "Handshake.",
-    before_auth=True,
-)
+    "HELLO [protover] [AUTH username password] [SETNAME name]", "6.0.0", "Handshake.",
+    before_auth=True, fast=True, harmless=True,
+)  # fmt: skip
 def hello(connection: Connection, words: Words) -> Any:
     """If any option is refused, none takes effect."""
     permissions = connection.front.permissions
@@ -91,8 +90,9 @@ def _greet(connection: Connection, words: Words) -> Map:
 
 
 @COMMANDS.connection(
-    "AUTH [username] password", "1.0.0", "Authenticates the connection.", before_auth=True
-)
+    "AUTH [username] password", "1.0.0", "Authenticates the connection.", before_auth=True,
+    fast=True, harmless=True,
+)  # fmt: skip
 def auth(connection: Connection, words: Words) -> Any:
     permissions = connection.front.permissions
 
@@ -114,17 +114,21 @@ def acl(connection: Connection, words: Words) -> Any:
     return NO_REPLY
 
 
-COMMANDS["acl"] = ACL["acl"]._replace(function=acl)
+COMMANDS["acl"] = replace(ACL["acl"], function=acl)
 
 
 @COMMANDS.connection(
-    "QUIT", "1.0.0", "Ends the connection.", most=ANY, before_auth=True, in_multi=True
-)
+    "QUIT", "1.0.0", "Ends the connection.", most=ANY, before_auth=True, in_multi=True, fast=True,
+    before_joining=True, harmless=True,
+)  # fmt: skip
 def quit_(connection: Connection, words: Words) -> Any:
     return {"quit_after_send": OK}
 
 
-@COMMANDS.connection("RESET", "6.2.0", "Resets the connection.", before_auth=True, in_multi=True)
+@COMMANDS.connection(
+    "RESET", "6.2.0", "Resets the connection.", before_auth=True, in_multi=True, fast=True,
+    before_joining=True, harmless=True,
+)  # fmt: skip
 def reset(connection: Connection, words: Words) -> Any:
     subscribing.end(connection)
     connection.proto = 2
@@ -139,7 +143,9 @@ def reset(connection: Connection, words: Words) -> Any:
     return Status("RESET")
 
 
-@COMMANDS.connection("SELECT index", "1.0.0", "Selects the database for later commands.")
+@COMMANDS.connection(
+    "SELECT index", "1.0.0", "Selects the database for later commands.", fast=True, leaderless=True
+)
 def select(connection: Connection, words: Words) -> Any:
     front = connection.front
     try:
@@ -153,12 +159,9 @@ def select(connection: Connection, words: Words) -> Any:
 
 
 @COMMANDS.connection(
-    "MULTI",
-    "1.2.0",
-    "Begins a transaction: commands wait for EXEC.",
-    group="transactions",
-    in_multi=True,
-)
+    "MULTI", "1.2.0", "Begins a transaction: commands wait for EXEC.", group="transactions",
+    in_multi=True, fast=True, before_joining=True,
+)  # fmt: skip
 def multi(connection: Connection, words: Words) -> Any:
     if connection.transaction is not None:
         raise CommandError("MULTI calls can not be nested")
@@ -167,18 +170,16 @@ def multi(connection: Connection, words: Words) -> Any:
 
 
 @COMMANDS.connection(
-    "EXEC",
-    "1.2.0",
-    "Executes a transaction, with nothing between its commands.",
-    group="transactions",
-)
+    "EXEC", "1.2.0", "Executes a transaction, with nothing between its commands.",
+    group="transactions", complexity=INDIRECT,
+)  # fmt: skip
 def exec_(connection: Connection, words: Words) -> Any:
     """Reached only outside a transaction; see `Transaction.accept`."""
     raise CommandError("EXEC without MULTI")
 
 
 @COMMANDS.connection(
-    "DISCARD", "2.0.0", "Discards a transaction.", group="transactions", in_multi=True
+    "DISCARD", "2.0.0", "Discards a transaction.", group="transactions", in_multi=True, fast=True
 )
 def discard(connection: Connection, words: Words) -> Any:
     if connection.transaction is None:
@@ -188,13 +189,9 @@ def discard(connection: Connection, words: Words) -> Any:
 
 
 @COMMANDS.connection(
-    "WATCH key ...",
-    "2.2.0",
-    "Makes the next transaction run only if none of these keys changes.",
-    group="transactions",
-    in_multi=True,
-    access="",
-)
+    "WATCH key ...", "2.2.0", "Makes the next transaction run only if none of these keys changes.",
+    group="transactions", in_multi=True, access="", fast=True, needs_data=True,
+)  # fmt: skip
 def watch(connection: Connection, words: Words) -> Any:
     if connection.transaction is not None:
         raise CommandError("WATCH inside MULTI is not allowed")
@@ -203,7 +200,7 @@ def watch(connection: Connection, words: Words) -> Any:
 
 
 @COMMANDS.connection(
-    "UNWATCH", "2.2.0", "Forgets all watched keys.", group="transactions", at_once=True
+    "UNWATCH", "2.2.0", "Forgets all watched keys.", group="transactions", at_once=True, fast=True
 )
 def unwatch(connection: Connection, words: Words) -> Any:
     connection.front.watching.leave(connection)
@@ -211,18 +208,6 @@ def unwatch(connection: Connection, words: Words) -> Any:
 
 
 # CLIENT and its subcommands
-
-
-@COMMANDS.connection("CLIENT subcommand [argument ...]", "2.4.0", "Manages connections.")
-def client(connection: Connection, words: Words) -> Any:
-    name = words[1].lower()
-    row = CLIENT_COMMANDS.get(name)
-    if row is None:
-        raise subcommand_error("client", words[1])
-    function, least, most = row
-    if len(words) < least or (most >= 0 and len(words) > most):
-        raise arity_error(f"client|{name}")
-    return function(connection, words)
 
 
 def client_setname(connection: Connection, words: Words) -> Any:
@@ -411,7 +396,7 @@ def client_pause(connection: Connection, words: Words) -> Any:
 
 def client_unpause(connection: Connection, words: Words) -> Any:
     """CLIENT UNPAUSE."""
-    connection.front.gate.paused_until = 0.0
+    connection.front.gate.unpause()
     connection.front.resume()
     return OK
 
@@ -454,30 +439,42 @@ def client_help(connection: Connection, words: Words) -> Any:
     return [Status(line) for line in CLIENT_HELP]
 
 
-Function = Callable[["Connection", Words], Any]
+_ADMIN: Final = f"connection {ADMIN}"
+SUBCOMMANDS: Final = (
+    sub("SETNAME name", "Names the connection.", client_setname, inline=True, harmless=True),
+    sub("GETNAME", "Returns its name.", client_getname, inline=True, harmless=True),
+    sub("SETINFO <LIB-NAME|LIB-VER> value", "Names the client's library.", client_setinfo,
+        inline=True, harmless=True),
+    sub("ID", "Returns the connection's id.", client_id, inline=True, harmless=True),
+    sub("INFO", "Describes the connection.", client_info, inline=True, leaderless=True),
+    sub("LIST [TYPE type] [ID id ...]", "Describes this node's connections.", client_list,
+        acl=_ADMIN, inline=True, leaderless=True),
+    sub("KILL filter ...", "Closes connections.", client_kill, acl=_ADMIN),
+    sub("REPLY <ON|OFF|SKIP>", "Chooses whether commands are answered.", client_reply),
+    sub("NO-EVICT <ON|OFF>", "Accepted.", client_on_off, acl=_ADMIN),
+    sub("NO-TOUCH <ON|OFF>", "Accepted.", client_on_off, acl=_ADMIN),
+    sub("PAUSE timeout [WRITE|ALL]", "Holds commands.", client_pause, most=3, acl=_ADMIN),
+    sub("UNPAUSE", "Ends a pause.", client_unpause, acl=_ADMIN),
+    sub("UNBLOCK id [TIMEOUT|ERROR]", "Ends a client's wait.", client_unblock, most=3, acl=_ADMIN),
+    sub("TRACKING <ON|OFF> [option ...]", "Asks for invalidation messages.",
+        tracking_commands.client_tracking),
+    sub("TRACKINGINFO", "Describes the tracking.", tracking_commands.client_trackinginfo),
+    sub("CACHING <YES|NO>", "Chooses whether to track a read.", tracking_commands.client_caching),
+    sub("GETREDIR", "Returns who gets the invalidations.", tracking_commands.client_getredir),
+    sub("CONSISTENCY [level] [milliseconds]", "Shows or sets the read level.", client_consistency,
+        most=3, harmless=True),
+    sub("HELP", "Lists the subcommands.", client_help),
+)  # fmt: skip
 
-# name: function, least and most words with the name (most -1: any number)
-CLIENT_COMMANDS: Final[dict[str, tuple[Function, int, int]]] = {
-    "setname": (client_setname, 3, 3),
-    "getname": (client_getname, 2, 2),
-    "setinfo": (client_setinfo, 4, 4),
-    "id": (client_id, 2, 2),
-    "info": (client_info, 2, 2),
-    "list": (client_list, 2, -1),
-    "kill": (client_kill, 3, -1),
-    "reply": (client_reply, 3, 3),
-    "no-evict": (client_on_off, 3, 3),
-    "no-touch": (client_on_off, 3, 3),
-    "pause": (client_pause, 3, 4),
-    "unpause": (client_unpause, 2, 2),
-    "unblock": (client_unblock, 3, 4),
-    "tracking": (tracking_commands.client_tracking, 3, -1),
-    "trackinginfo": (tracking_commands.client_trackinginfo, 2, 2),
-    "caching": (tracking_commands.client_caching, 3, 3),
-    "getredir": (tracking_commands.client_getredir, 2, 2),
-    "consistency": (client_consistency, 2, 4),
-    "help": (client_help, 2, 2),
-}
+
+@COMMANDS.connection(
+    "CLIENT subcommand [argument ...]", "2.4.0", "Manages connections.", subcommands=SUBCOMMANDS,
+    acl="",
+)  # fmt: skip
+def client(connection: Connection, words: Words) -> Any:
+    return COMMANDS["client"].subcommand_in(words).function(connection, words)
+
+
 CLIENT_HELP: Final = (
     "CLIENT <subcommand> [<arg> ...]. Subcommands are:",
     "CONSISTENCY [linearizable | lease | local | max-age <milliseconds> | default]",

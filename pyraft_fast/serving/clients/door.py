@@ -15,22 +15,12 @@ from pyraft_fast.serving.replica.readiness import Readiness
 from pyraft_fast.serving.replica.shard import Shard
 from pyraft_fast.storage import names
 from pyraft_fast.storage.small import SMALL_BYTES_MAX, read_small, write_small
+from pyraft_fast.worker.spec import SPECS, UNDESCRIBED
 from pyraft_fast.worker.words import Words
 
 GRACE_SECONDS: Final = 0.8  # after the start all commands wait: most nodes have caught up by then
 CATCH_UP_WAIT_SECONDS: Final = 0.9
 LEADER_WAIT_SECONDS: Final = 1.6
-# These neither show nor change data.
-HARMLESS: Final = frozenset(
-    {"auth", "command", "echo", "hello", "info", "ping", "quit", "reset", "role", "time"}
-    | {"client|getname", "client|id", "client|setinfo", "client|setname", "raft|info"}
-    | {"client|consistency"}
-)
-# A node that reaches no leader cannot learn more, so it also runs what concerns itself alone.
-LOCAL: Final = HARMLESS | frozenset(
-    {"cluster", "config", "getlog", "latency", "select", "sentinel", "shutdown", "slowlog"}
-    | {"client|info", "client|list", "raft|log"}
-)
 
 
 class Door:
@@ -62,12 +52,13 @@ class Door:
         """Whether a command may run under the users as this node last knew them."""
         if self._is_outdated or self._shard.loop.time() < self._grace_until:
             return False
-        called = {str(words[0]).lower(), "|".join(map(str, words[:2])).lower()}
+        spec = SPECS.get(str(words[0]).lower(), UNDESCRIBED).chosen_by(words)
         if self._shard.role.serving:
-            return self.has_copy and bool(called & HARMLESS)
+            return self.has_copy and spec.harmless
         if not self.has_copy:  # it has yet to meet its cluster
-            return bool(called & HARMLESS)
-        return is_local_read or bool(called & LOCAL)
+            return spec.harmless
+        # A node that reaches no leader cannot learn more, so it runs what concerns itself alone.
+        return is_local_read or spec.harmless or spec.leaderless
 
     def refusal(self) -> tuple[RaftException, float]:
         """The error for other commands, and how long they wait for the node to catch up."""

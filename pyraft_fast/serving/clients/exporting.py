@@ -27,7 +27,7 @@ from pyraft_fast.serving.snapshots.backups import IDLE_SECONDS
 from pyraft_fast.serving.snapshots.snapshot import close_all_but, fork, give_way
 from pyraft_fast.worker.commands.dumping import rdb_entries
 from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.spec import ADMIN, Commands, not_in_groups
 from pyraft_fast.worker.words import Words, option
 
 COMMANDS: Final = Commands("server")
@@ -35,7 +35,9 @@ PIECE_BYTES: Final = 64 * KIB
 POLL_SECONDS: Final = 0.01  # while the client is not reading
 
 
-@COMMANDS.connection("REPLCONF [option value ...]", "3.0.0", "Prepares a connection for SYNC.")
+@COMMANDS.connection(
+    "REPLCONF [option value ...]", "3.0.0", "Prepares a connection for SYNC.", acl=ADMIN
+)
 def replconf(connection: Any, words: Words) -> Any:
     if all(option(word) in ("CAPA", "RDB-ONLY") for word in words[1::2]):
         return Status("OK")
@@ -43,7 +45,10 @@ def replconf(connection: Any, words: Words) -> Any:
     return {"quit_after_send": CommandError("replication is not supported, only redis-cli --rdb")}
 
 
-@COMMANDS.connection("SYNC", "1.0.0", "Sends the keys as an RDB file, and closes the connection.")
+@COMMANDS.connection(
+    "SYNC", "1.0.0", "Sends the keys as an RDB file, and closes the connection.", acl=ADMIN,
+    has_any_key=True, group_refusal=not_in_groups,
+)  # fmt: skip
 def sync(connection: Any, words: Words) -> Export:
     clients = connection.front.clients.values()
     if sum(isinstance(client.parked, Export) for client in clients) >= BACKUPS_MAX:

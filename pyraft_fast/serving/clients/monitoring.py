@@ -12,7 +12,7 @@ from pyraft_fast.serving.clients.shown import quoted, shortened
 from pyraft_fast.serving.clients.slow_log import NS_PER_US
 from pyraft_fast.worker.data.databases import database_at
 from pyraft_fast.worker.notifications.channels import Message
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.spec import ADMIN, Commands, sub
 from pyraft_fast.worker.words import Words, arity_error, integer, option, subcommand_error
 
 if TYPE_CHECKING:
@@ -53,7 +53,18 @@ HELP
     Print this help."""
 
 
-@COMMANDS.connection("SLOWLOG <GET|LEN|RESET|HELP> [count]", "2.2.12", "Shows slow commands.")
+SLOWLOG: Final = (
+    sub("GET [count]", "Returns the latest slow commands.", acl=ADMIN),
+    sub("LEN", "Counts the slow commands.", acl=ADMIN),
+    sub("RESET", "Forgets the slow commands.", acl=ADMIN),
+    sub("HELP", "Lists the subcommands."),
+)  # fmt: skip
+
+
+@COMMANDS.connection(
+    "SLOWLOG <GET|LEN|RESET|HELP> [count]", "2.2.12", "Shows slow commands.", leaderless=True,
+    inline=True, gives_way=True, subcommands=SLOWLOG,
+)  # fmt: skip
 def slowlog(connection: Connection, words: Words) -> Any:
     log, name = connection.front.slow_log, option(words[1])
     if name == "GET" and len(words) <= 3:
@@ -75,11 +86,21 @@ def slowlog(connection: Connection, words: Words) -> Any:
     raise subcommand_error("slowlog", words[1])
 
 
+LATENCY: Final = (
+    sub("LATEST", "Returns the latest delay of each event.", acl=ADMIN),
+    sub("HISTORY event", "Returns the delays of an event.", acl=ADMIN),
+    sub("RESET [event ...]", "Forgets delays.", acl=ADMIN),
+    sub("HISTOGRAM [command ...]", "Returns how long commands have taken.", acl=ADMIN),
+    sub("DOCTOR", "Describes the delays in words.", acl=ADMIN),
+    sub("HELP", "Lists the subcommands."),
+)  # fmt: skip
+
+
 @COMMANDS.connection(
-    "LATENCY <LATEST|HISTORY|RESET|HISTOGRAM|DOCTOR|HELP> [argument ...]",
-    "2.8.13",
-    "Shows how long commands take.",
-)
+    "LATENCY <LATEST|HISTORY|RESET|HISTOGRAM|DOCTOR|HELP> [argument ...]", "2.8.13",
+    "Shows how long commands take.", leaderless=True, inline=True, gives_way=True,
+    subcommands=LATENCY,
+)  # fmt: skip
 def latency(connection: Connection, words: Words) -> Any:
     log, name = connection.front.slow_log, option(words[1])
     if name == "HISTOGRAM":
@@ -152,7 +173,9 @@ def _line(text: str) -> Message:
     return message
 
 
-@COMMANDS.connection("MONITOR", "1.0.0", "Streams the commands that clients send.")
+@COMMANDS.connection(
+    "MONITOR", "1.0.0", "Streams the commands that clients send.", acl=ADMIN, gives_way=True
+)
 def monitor(connection: Connection, words: Words) -> Any:
     monitors = connection.front.monitors
     if connection not in monitors and len(monitors) >= MONITORS_MAX:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any
 
 from pyraft_fast.errors import RaftException, WrongPass
 from pyraft_fast.future import Future
@@ -26,8 +26,8 @@ from pyraft_fast.serving.clients.transactions import Transaction
 from pyraft_fast.serving.replica.apply import Applier
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.sharding.trust import Proof
-from pyraft_fast.worker.acl.acting import AS, AS_READER, CARRIED, CARRIERS
-from pyraft_fast.worker.acl.categories import Catalogue
+from pyraft_fast.worker.acl.acting import AS, AS_READER, CARRIED, carrier_of
+from pyraft_fast.worker.acl.catalogue import Catalogue
 from pyraft_fast.worker.acl.denials import MULTI, PASSWORD, SCRIPT, TOPLEVEL
 from pyraft_fast.worker.acl.plans import PLANS_MAX, Plan, plan_of
 from pyraft_fast.worker.acl.refusals import refused, refused_at_exec
@@ -40,7 +40,6 @@ from pyraft_fast.worker.gate import LOADING_WAIT_SECONDS, Caller, Signature
 from pyraft_fast.worker.notifications.channels import PATTERN
 
 Words = list[str]
-MAY_BE_SCRIPTS: Final = frozenset({*CARRIERS, ONCE})
 
 
 class Identity(Caller):
@@ -183,22 +182,22 @@ class Permissions:
             if words[1] != user.name:
                 return Denial(COMMAND, 0, words[0].lower())
             words = words[CARRIED:]
-        facts = self._catalogue.find(words)
-        if facts is None or not self._catalogue.fits(words):
+        spec = self._catalogue.find(words)
+        if spec is None or not self._catalogue.fits(words):
             return None  # it will be refused
-        denial = user.denial(facts, words)
-        option = "" if denial is not None else facts.option_for_all(words)
-        if option and not user.may_read_all(facts, words):
+        denial = user.denial(spec, words)
+        option = denial is None and spec.pattern_option and spec.pattern_option(words)
+        if option and not user.may_read_all(spec, words):
             return Denial(OPTION, 0, option)
         return denial
 
     def signed(self, connection: Connection, row: Row, words: Words) -> tuple[Row, Words]:
         """Add the user's name to a script. Other commands are returned as they are."""
-        if row.name not in MAY_BE_SCRIPTS:
+        if not row.spec.runs_script and row.name != ONCE:
             return row, words
         at = ONCE_CARRIED if row.name == ONCE else 0
-        carrier = CARRIERS.get(words[at].lower())
-        if carrier is None:
+        carrier = carrier_of(words[at].lower())
+        if not carrier:
             return row, words
         words = [*words[:at], carrier, connection.caller.user.name, *words[at:]]
         found = connection.rows.find(words[0], row.offset)
@@ -242,10 +241,10 @@ class Permissions:
         connection.close()
         self._front.loop.call_soon(_part, connection)
 
-    def _denied_to_script(self, denial: Denial) -> None:
+    def _denied_to_script(self, user: User, denial: Denial) -> None:
         """Log a script's refused command, but only on the node that its client is connected to."""
-        user, applier = self.users.acting, self._applier
-        if user is None or (applier.applying and applier.ops is None):
+        applier = self._applier
+        if applier.applying and applier.ops is None:
             return
         client = applier.author()
         shown = describe(client) if isinstance(client, Connection) else ""

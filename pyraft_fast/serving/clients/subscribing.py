@@ -24,7 +24,7 @@ from pyraft_fast.worker.notifications.channels import (
     Channels,
     Message,
 )
-from pyraft_fast.worker.records import OURS, Commands
+from pyraft_fast.worker.spec import SPECS, Commands
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.connection import Connection
@@ -83,9 +83,18 @@ def describe(subscriber: Subscriber | None) -> str:
     return f"sub={len(names[NAMED])} psub={len(names[PATTERN])} ssub={len(names[SHARDED])}"
 
 
-@COMMANDS.connection("SUBSCRIBE channel ...", "2.0.0", "Listens to channels.")
-@COMMANDS.connection("PSUBSCRIBE pattern ...", "2.0.0", "Listens to channels by patterns.")
-@COMMANDS.connection("SSUBSCRIBE shardchannel ...", "7.0.0", "Listens to sharded channels.")
+@COMMANDS.connection(
+    "SUBSCRIBE channel ...", "2.0.0", "Listens to channels.", channels=slice(1, None),
+    needs_data=True,
+)  # fmt: skip
+@COMMANDS.connection(
+    "PSUBSCRIBE pattern ...", "2.0.0", "Listens to channels by patterns.", channels=slice(1, None),
+    needs_data=True,
+)  # fmt: skip
+@COMMANDS.connection(
+    "SSUBSCRIBE shardchannel ...", "7.0.0", "Listens to sharded channels.", channels=slice(1, None),
+    needs_data=True,
+)  # fmt: skip
 def subscribe(connection: Connection, words: Words) -> Any:
     front = connection.front
     connection.block()
@@ -167,7 +176,9 @@ def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -
 
 @COMMANDS.connection("UNSUBSCRIBE [channel ...]", "2.0.0", "Unsubscribes from channels.")
 @COMMANDS.connection("PUNSUBSCRIBE [pattern ...]", "2.0.0", "Unsubscribes from patterns.")
-@COMMANDS.connection("SUNSUBSCRIBE [shardchannel] ...", "7.0.0", "Leaves sharded channels.")
+@COMMANDS.connection(
+    "SUNSUBSCRIBE [shardchannel] ...", "7.0.0", "Leaves sharded channels.", has_slot=False
+)
 def unsubscribe(connection: Connection, words: Words) -> Any:
     verb = words[0].lower()
     kind = verb.removesuffix("unsubscribe")
@@ -274,7 +285,7 @@ def limit(connection: Connection) -> None:
 
 def _out_of_place(name: str, words: Words) -> RaftException:
     """Redis' error for a command that a subscriber may not send."""
-    ours = OURS.get(name)
+    ours = SPECS.get(name)
     if ours is not None and ours.syntax.startswith(("subcommand", "[subcommand", "<")):
         name = "|".join(words[:2]).lower()[:128]
     text = (

@@ -19,7 +19,6 @@ from pyraft_fast.serving.clients import subscribing
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.worker.notifications.channels import Message
-from pyraft_fast.worker.records import record_of
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.connection import Connection
@@ -80,8 +79,7 @@ class Tracked:
             self.caching = False
 
     def _noting(self, row: Row) -> Row:
-        entry = self.connection.front.host.worker_map[0].table.resolve(row.name)
-        keys_of, function = record_of(entry).keys.of, row.function
+        keys_of, function = row.spec.keys.of, row.function
 
         def run(node: Any, words: Words) -> Any:
             self.tracking.note(self, keys_of(words))

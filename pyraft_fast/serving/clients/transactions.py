@@ -31,7 +31,6 @@ from pyraft_fast.serving.replica.row import UNLIMITED, Row
 from pyraft_fast.sharding.router import Router
 from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.gate import WAIT
-from pyraft_fast.worker.records import OURS
 from pyraft_fast.worker.waiting import Wait
 
 if TYPE_CHECKING:
@@ -41,12 +40,6 @@ if TYPE_CHECKING:
 SELECT: Final = "select"
 QUEUED: Final = Status("QUEUED")
 REDIRECTIONS: Final = (Moved, ClusterDown)  # what `Router.check` raises
-# Commands about the node or the connection that answer at once, and so can run like reads
-INLINE: Final = frozenset(
-    {"cluster", "command", "info", "lastsave", "latency", "lolwut", "memory", "module", "pubsub"}
-    | {"role", "sentinel|masters", "slowlog", "time", "wait", "acl|whoami", "config|get"}
-    | {f"client|{verb}" for verb in ("getname", "id", "info", "list", "setinfo", "setname")}
-)
 
 
 class Transaction(Origin):
@@ -77,7 +70,7 @@ class Transaction(Origin):
         try:
             if row.name == "exec":
                 return self._exec()
-            if row.name in OURS and OURS[row.name].in_multi:
+            if row.spec.in_multi:
                 connection.run_alone(row, words)
             else:
                 self._add(row.whole, words)  # no command waits inside a transaction
@@ -94,7 +87,7 @@ class Transaction(Origin):
         if row.name == SELECT and row.connection:
             row = self._select(row, words)
         elif not (row.write or row.read):
-            if not (row.at_once or INLINE & {row.name, "|".join(words[:2]).lower()}):
+            if not (row.at_once or row.spec.chosen_by(words).inline):
                 raise CommandError("Command not allowed inside a transaction")
             subject = connection if row.connection else connection.front.host
             row = row.as_read(lambda _, words: function(subject, words))

@@ -24,9 +24,9 @@ from pyraft_fast.future import Future
 from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.clients.parked import Parked
 from pyraft_fast.serving.replica.reader import IDLE_SCORE_MIN
-from pyraft_fast.serving.replica.rows import is_ours
 from pyraft_fast.worker.data.databases import database_at
-from pyraft_fast.worker.waiting import Wait, give_back_of
+from pyraft_fast.worker.spec import Source
+from pyraft_fast.worker.waiting import Wait
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.front import Front
@@ -96,7 +96,7 @@ class Waiter(Parked):
         """Whether an answer holds elements that its command knows how to put back."""
         if answer is None or answer is self.otherwise or isinstance(answer, BaseException):
             return False
-        return give_back_of(self.row.function) is not None
+        return self.row.spec.give_back is not None
 
 
 class Attempt(Call):
@@ -159,7 +159,8 @@ class Waits:
         """The words of the next attempt; None if there is nothing to try."""
         revise = None if waiter.wait is None else waiter.wait.revise
         # A program's handler may pass on the `Wait` of one of ours, but has words of its own.
-        if revise is None or self._front.gate.loading or not is_ours(waiter.row.function):
+        is_ours = waiter.row.spec.source is Source.BUILT_IN
+        if revise is None or self._front.gate.loading or not is_ours:
             return list(waiter.cmd)
         try:
             return revise(list(waiter.cmd), self._store(waiter.database).data.get)
@@ -238,7 +239,7 @@ class Waits:
 
     def give_back(self, waiter: Waiter, value: Any) -> None:
         """Put back the elements that were taken for a caller that has gone."""
-        words_of = give_back_of(waiter.row.function)
+        words_of = waiter.row.spec.give_back
         for words in () if words_of is None else words_of(waiter.cmd, value):
             self._put_back(words, waiter.worker_offset)
 
@@ -299,7 +300,7 @@ class Waits:
         """Fail all waiters. One whose write is in flight and cannot be undone gets its result."""
         for waiter in [*self.waiters, *self._paused]:
             row = waiter.row
-            if waiter.is_trying and row.write and give_back_of(row.function) is None:
+            if waiter.is_trying and row.write and row.spec.give_back is None:
                 waiter.pending_error = error
             else:
                 self.end(waiter, error)

@@ -10,7 +10,7 @@ from typing import Any, Protocol
 
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.worker.commands.once import CARRIED, NAME, again, not_carried
-from pyraft_fast.worker.records import OURS
+from pyraft_fast.worker.spec import SPECS
 from pyraft_fast.worker.waiting import Wait
 from pyraft_fast.worker.words import Words, integer, positive
 
@@ -30,7 +30,7 @@ def carrying(rows: Known, whole: Row) -> Row:
 
     def carried(words: Words) -> tuple[Row | None, Words]:
         row, name = rows.find_at(offset, words[CARRIED]), str(words[CARRIED]).lower()
-        if row is None and name not in OURS:  # ours would be a connection command
+        if row is None and name not in SPECS:  # ours would be a connection command
             return None, words[CARRIED:]
         if row is None or name == NAME or not (row.whole.write or row.refusal is not None):
             raise not_carried(name)
@@ -69,5 +69,5 @@ def carrying(rows: Known, whole: Row) -> Row:
 
 def _like(row: Row, function: Callable[..., Any]) -> Row:
     other = Row(row.name, function, row.least, row.most, row.failures)
-    other.offset, other.tally = row.offset, row.tally
+    other.offset, other.tally, other.spec = row.offset, row.tally, row.spec
     return other

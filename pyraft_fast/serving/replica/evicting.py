@@ -17,7 +17,7 @@ from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import Proposer
 from pyraft_fast.worker.commands.eviction import ALL, EVICT, Policy
 from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.records import level_of
+from pyraft_fast.worker.spec import level_of
 
 KEYS_MAX: Final = 2000  # per command; choosing them takes a few milliseconds
 KEYS_BYTES_MAX: Final = MIB  # of key names per command

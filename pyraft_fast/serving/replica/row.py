@@ -26,7 +26,7 @@ def fail(error: RaftException, node: Any, words: Any) -> None:
 
 
 class Row(Signature):
-    """One command.
+    """A command as one node dispatches it: a spec, bound to a database by `Rows`.
 
     At most one of `write`, `read` and `connection` is set. With none, the command runs locally.
     `at_once` marks connection commands that need not wait for earlier ones. `offset` selects the
@@ -69,7 +69,7 @@ class Row(Signature):
     def as_read(self, function: Callable[[Any, Any], Any]) -> Row:
         """A read that runs `function` under the name of this command."""
         row = Row(self.name, function, 1, UNLIMITED, self.failures)
-        row.read, row.offset, row.tally = True, self.offset, self.tally
+        row.read, row.offset, row.tally, row.spec = True, self.offset, self.tally, self.spec
         return row
 
     def failing(self, error: RaftException) -> Row:

@@ -1,4 +1,4 @@
-"""Caches the handler tables as rows, so that dispatch costs one dictionary lookup.
+"""Binds specs to this node, and caches them as rows so that dispatch costs one dictionary lookup.
 
 Rows are cached under the name as typed, which saves a `lower()` per command. The caches are cleared
 when a table changes, or when too many spellings appear.
@@ -7,10 +7,11 @@ when a table changes, or when too many spellings appear.
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from pyraft_fast._digest import BUILT_IN, HANDLER, MACHINE, Checked, Noted, Reading
+from pyraft_fast._digest import Checked, Noted, Reading
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.replica.carrying import carrying
@@ -19,45 +20,21 @@ from pyraft_fast.serving.replica.timing import Stopwatch, Tally
 from pyraft_fast.serving.upgrades.versions import Versions
 from pyraft_fast.sharding.guards import guarded, guarded_entry
 from pyraft_fast.sharding.router import Router
-from pyraft_fast.worker import table
-from pyraft_fast.worker.acl.acting import do_as
-from pyraft_fast.worker.commands.dumping import do_dump, is_long_dump
-from pyraft_fast.worker.commands.functions import do_fcall, do_function
 from pyraft_fast.worker.commands.once import do_once
-from pyraft_fast.worker.commands.scripts import do_eval, do_evalsha
+from pyraft_fast.worker.data import agreement
 from pyraft_fast.worker.data.agreement import MACHINES_LEVEL, SYSTEM_OFFSET, unpinned
 from pyraft_fast.worker.data.databases import LEVEL, database_at, name_in, within
 from pyraft_fast.worker.data.keeping import writing
 from pyraft_fast.worker.growth import may_grow
-from pyraft_fast.worker.idle import idle_answer_of
-from pyraft_fast.worker.marks import marks_of
-from pyraft_fast.worker.records import ANY, Commands
+from pyraft_fast.worker.spec import LOCAL, WRITE, Commands, CommandSpec, Source, spec_for
+from pyraft_fast.worker.syntax import ANY
 from pyraft_fast.worker.upgrading import MIGRATE
-from pyraft_fast.worker.waiting import waits
-from pyraft_fast.worker.weights import weigher_of
-from pyraft_fast.worker.words import Handler, int32
+from pyraft_fast.worker.words import Handler, Words, int32
 
 SPELLINGS_MAX: Final = 4096
-# A program's handler with one of these names takes precedence, for compatibility.
-GIVING_WAY: Final = frozenset({"latency", "monitor", "slowlog"})
-NEED_DATA: Final = frozenset({"psubscribe", "ssubscribe", "subscribe", "watch"})
-OURS: Final = "pyraft_fast."  # handlers in these modules are trusted
-RUN_SCRIPTS: Final = (do_eval, do_evalsha, do_fcall, do_function, do_as)
+
 RowT = TypeVar("RowT")
 NameT = TypeVar("NameT")
-
-
-def connection_rows(commands: Commands, failures: dict[str, int]) -> dict[str, Row]:
-    """The rows of the commands that concern the connection alone."""
-    rows = {}
-    for name, command in commands.items():
-        most = command.most + 1 if command.most != ANY else UNLIMITED
-        row = Row(name, command.function, command.least + 1, most, failures)
-        row.connection = True
-        row.at_once, row.before_auth = command.at_once, command.before_auth
-        row.needs_data = name in NEED_DATA
-        rows[name] = row
-    return rows
 
 
 class Rows:
@@ -78,9 +55,11 @@ class Rows:
         self.stopwatch = Stopwatch()
         self.tallies: dict[str, Tally] = {}  # by handler; they outlive its rows
         self.unknown = Tally()  # counts unknown commands
-        self._connection = connection_rows(about_connections, self.failures)
+        self._connection = {
+            name: self._row(spec, spec.function) for name, spec in about_connections.items()
+        }
         for row in self._connection.values():
-            self._count(row, row.name)
+            row.connection, row.at_once = True, row.spec.at_once
         self.known: dict[str, Row] = {}
         self.logged: dict[str, Row] = {}
         self.noted: dict[str, Noted] = {}  # wrappers of `logged` for entries that are digested
@@ -113,12 +92,9 @@ class Rows:
         version = self.version
         low = name.lower()
         row = self._connection.get(low)
-        if row is None or (low in GIVING_WAY and self._entry(0, low) is not None):
+        if row is None or (row.spec.gives_way and self._spec(0, low) is not None):
             row = self.find_at(offset, name)
         if row is not None and row.refusal is None:
-            entry = self._entry(0, low) if low == "dump" else None
-            if entry is not None and entry.function is do_dump:
-                row.is_long = partial(is_long_dump, self._host.store.databases.at(offset))
             self._cache(self.known_at(offset), name, row, version)
         return row
 
@@ -128,10 +104,9 @@ class Rows:
 
     def hidden(self) -> list[str]:
         """List the program's handlers that are shadowed by connection commands."""
-        entries = (
-            (name, self._entry(0, name)) for name in sorted(self._connection.keys() - GIVING_WAY)
-        )
-        return [name for name, one in entries if one is not None and not is_ours(one.function)]
+        names = sorted(name for name, row in self._connection.items() if not row.spec.gives_way)
+        specs = filter(None, (self._spec(0, name) for name in names))
+        return [spec.name for spec in specs if spec.source is not Source.BUILT_IN]
 
     def find_at(self, offset: int, name: Any) -> Row | None:
         """Look up a new call in one worker's table."""
@@ -142,106 +117,117 @@ class Rows:
         return row or self._resolve(offset, name)
 
     def _resolve(self, offset: int, name: str) -> Row | None:
-        if offset < 0:
-            return self._resolve_inside(offset, name)
-        version = self.version
-        entry = self._entry(offset, name)
-        if entry is None:
-            error = self._versions.elsewhere(offset, name)
+        version, worker = self.version, max(0, offset)
+        spec = self._spec(worker, name)
+        if spec is None:
+            error = self._versions.elsewhere(worker, name)
             return None if error is None else self._refusing(name, error)
-        if entry.name in self.router.commands and is_ours(entry.function):
-            local = self.router.commands[entry.name]
-            entry = table.Row(entry.name, [local, "a", entry.min, entry.max])
-        function = entry.function
-        if entry.logged:
-            chosen = self._versions.dispatch(offset, entry.name, function)
+        if spec.name in self.router.commands and spec.source is Source.BUILT_IN:
+            spec = replace(spec, function=self.router.commands[spec.name], kind=LOCAL)
+        if spec.logged:
+            chosen = self._versions.dispatch(worker, spec.name, spec.function)
             if isinstance(chosen, RaftException):
-                return self._refusing(entry.name, chosen)
-            function = chosen
-        row = self._row(entry, function)
-        row.offset = offset
-        if waits(function):
-            row = self._waiting(row, marks_of(function).waits_if)
-        elif function is do_once:
-            row = carrying(self, row)
+                return self._refusing(spec.name, chosen)
+            if chosen is not spec.function:
+                spec = spec_for(spec.name, chosen, WRITE, spec.least, spec.most)
+        if offset == NOWHERE and not spec.local:
+            return self._refusing(name, nowhere())
+        uses_database = spec.source is Source.BUILT_IN and not spec.local
+        row = self._for_calls(spec, offset if uses_database else worker)
         self._cache(self._known.setdefault(offset, {}), name, row, version)
         return row
 
-    def _resolve_inside(self, offset: int, name: str) -> Row | None:
-        version = self.version
-        row = self.find_at(0, name)
-        if row is None or not (row.read or row.write or row.whole is not row):
-            return row  # it uses no database
-        if offset == NOWHERE:
-            return self._refusing(name, nowhere())
-        entry = self._entry(0, name)
-        if entry is not None and is_ours(entry.function):
-            whole, number = row.whole, database_at(offset)
-            inner = Row(row.name, within(whole.function, number), row.least, row.most, row.failures)
-            inner.read, inner.write, inner.offset = whole.read, whole.write, offset
-            inner.idle = None if whole.idle is None else within(whole.idle, number)
-            inner.idle_if, inner.idle_least = whole.idle_if, whole.idle_least
-            inner.weigh = None if whole.weigh is None else within(whole.weigh, number)
-            inner.weigh_least = whole.weigh_least
-            inner.tally, inner.is_internal = whole.tally, whole.is_internal
-            inner.grows, inner.route = whole.grows, whole.route
-            if entry.function is do_once:
-                row = carrying(self, inner)
-            else:
-                row = inner if row.whole is row else self._waiting(inner, row.waits_if)
-        self._cache(self._known.setdefault(offset, {}), name, row, version)
-        return row
+    def _for_calls(self, spec: CommandSpec, offset: int) -> Row:
+        """The row for new calls. A write's function runs only if another handler calls it."""
+        run = spec.function
+        if spec.logged:
+            run = self._inside_of(offset, self._writing(spec))
+        elif not spec.local:
+            run = self._host.store.changes.observed_read(spec, self._reading(spec, run))
+            run = self._bind(spec, offset, run, writes=False)
+        row = self._row(spec, run)
+        row.offset, row.route = offset, self.router.route(spec.name)
+        if spec.is_long is not None:
+            row.is_long = partial(spec.is_long, self._host.store.databases.at(offset))
+        if spec.logged:
+            if spec.idle is not None:
+                row.idle = self._bind(spec, offset, self._reading(spec, spec.idle), writes=False)
+            if spec.weigh is not None:
+                row.weigh = self._inside_of(offset, spec.weigh)
+            row.idle_if, row.idle_least = spec.idle_if, spec.idle_least
+            row.weigh_least, row.prepare = spec.weigh_least, spec.prepare
+            if spec.level_for is not None and self._host.store.level < agreement.LEVEL:
+                row.prepare = partial(self._need_level, spec.name, spec.level_for)
+            if spec.grows is not False:
+                row.grows = partial(may_grow, spec, self._host)
+        if spec.is_blocking:
+            return self._waiting(row, spec.waits_if)
+        return carrying(self, row) if spec.function is do_once else row
+
+    def _need_level(self, name: str, level_for: Callable[[Words], int], words: Words) -> None:
+        error = self._versions.need(level_for(words), name)
+        if error is not None:
+            raise error
 
     def find_logged(self, offset: int, name: Any) -> Row | None:
         """Look up a command from the log. Returns None if this node lacks it."""
         if not isinstance(name, str):
             return None
-        if offset < 0:
-            return self._logged_inside.get((offset, name)) or self._find_inside(offset, name)
-        version = self.version
-        entry = self._entry(offset, name)
-        own = None if entry is None else entry.function
-        function = self._versions.logged(offset, name, own)
-        if offset == SYSTEM_OFFSET:
-            function = guarded_entry(self.router, name, function)
-        if function is None:
+        if offset < 0 and (known := self._logged_inside.get((offset, name))) is not None:
+            return known
+        version, level = self.version, self._host.store.level
+        spec = self._logged_spec(max(0, offset), name)
+        if spec is None:
             return None
-        has_pins = self._host.store.level >= MACHINES_LEVEL  # digests include the name
-        shown = unpinned(name.lower()) if has_pins else name.lower()
-        kind = _kind_of(offset, name, function)
-        handler, function = function, self._checked(shown, kind, function, self._writing(function))
-        if offset != SYSTEM_OFFSET:  # its EXEC has commands, which are observed
-            function = self._host.store.changes.observed(name.lower(), function)
-            function = guarded(self.router, name.lower(), handler, function, writes=True)
-        row = Row(shown, function, 1, UNLIMITED, self.failures)
-        row.write, row.is_built_in = True, kind == BUILT_IN
-        self._count(row, row.name)
-        if not offset:
+        if offset < 0 and level < LEVEL:
+            return self._refusing(name, too_early())
+        # Digests include the name that is shown.
+        shown = spec.name if level >= MACHINES_LEVEL else name.lower()
+        if offset < 0:
+            shown = name_in(name.lower(), database_at(offset))
+        if offset == SYSTEM_OFFSET or (
+            offset < 0 and spec.source is not Source.BUILT_IN
+        ):  # its EXEC has commands, which are observed
+            run = self._checked(shown, spec, spec.function)
+        else:
+            run = self._checked(shown, spec, self._writing(spec))
+            run = self._bind(
+                spec, offset, self._host.store.changes.observed(spec, run), writes=True
+            )
+        row = Row(shown, run, 1, UNLIMITED, self.failures)
+        row.spec, row.write, row.offset = spec, True, min(0, offset)
+        row.is_built_in = spec.source is Source.BUILT_IN
+        self._count(row, name.lower() if offset < 0 else shown)
+        if offset < 0:
+            self._cache(self._logged_inside, (offset, name), row, version)
+        elif not offset:
             self._cache(self.logged, name, row, version)
         return row
 
-    def _find_inside(self, offset: int, name: str) -> Row | None:
-        version = self.version
-        entry, number = self._entry(0, name), database_at(offset)
-        function = self._versions.logged(0, name, None if entry is None else entry.function)
+    def _logged_spec(self, offset: int, name: str) -> CommandSpec | None:
+        """What a name means at this point of the log."""
+        spec = self._spec(offset, name)
+        function = self._versions.logged(offset, name, None if spec is None else spec.function)
+        if offset == SYSTEM_OFFSET:
+            function = guarded_entry(self.router, name, function)
+            source = Source.MACHINE if name.startswith(MIGRATE) else Source.BUILT_IN
+            return function and CommandSpec(name.lower(), function, WRITE, source=source)
         if function is None:
             return None
-        if self._host.store.level < LEVEL:
-            return self._refusing(name, too_early())
-        kind, shown = _kind_of(offset, name, function), name_in(name.lower(), number)
-        run = self._checked(shown, kind, function, function)
-        if is_ours(function):
-            run = self._host.store.changes.observed(name.lower(), run)
-            run = within(guarded(self.router, name.lower(), function, run, writes=True), number)
-        row = Row(shown, run, 1, UNLIMITED, self.failures)
-        row.write, row.offset, row.is_built_in = True, offset, kind == BUILT_IN
-        self._count(row, name.lower())
-        self._cache(self._logged_inside, (offset, name), row, version)
-        return row
+        if spec is not None and spec.function is function:
+            return spec
+        return spec_for(unpinned(name.lower()), function, WRITE, 0, ANY)
 
-    def _entry(self, offset: int, name: str) -> table.Row | None:
+    def _bind(self, spec: CommandSpec, offset: int, run: Handler, writes: bool) -> Handler:
+        """Make `run`, which stands for a command, check its slot and work in its database."""
+        return self._inside_of(offset, guarded(self.router, spec, run, writes))
+
+    def _inside_of(self, offset: int, run: Handler) -> Handler:
+        return within(run, database_at(offset)) if offset < 0 else run
+
+    def _spec(self, offset: int, name: str) -> CommandSpec | None:
         worker = self._watch(offset)
-        found: table.Row | None = None if worker is None else worker.table.resolve(name)
+        found: CommandSpec | None = None if worker is None else worker.table.resolve(name)
         return found
 
     def _watch(self, offset: int) -> Any:
@@ -261,32 +247,16 @@ class Rows:
         self._logged_inside.clear()
         self.noted.clear()
 
-    def _row(self, entry: table.Row, function: Callable[..., Any]) -> Row:
-        most = entry.max + 1 if entry.max > 0 else UNLIMITED
-        row = Row(entry.name, function, entry.min + 1, most, self.failures)
-        self._count(row, entry.name)
-        row.write, row.route = entry.logged, self.router.route(entry.name)
-        row.is_internal = marks_of(entry.function).is_internal
-        guard = partial(guarded, self.router, entry.name, function, writes=False)
-        if row.write:
-            row.function = self._writing(function)
-            idle = idle_answer_of(function)
-            row.idle = None if idle is None else guard(self._reading(idle))
-            row.idle_if, row.idle_least = marks_of(function).idle_if, marks_of(function).idle_least
-            row.weigh, row.weigh_least = weigher_of(function)
-            row.prepare = marks_of(function).prepare
-            if marks_of(function).grows is not False:
-                row.grows = partial(may_grow, function, self._host)
-        row.read = not entry.logged and not entry.local
-        if row.read:
-            function = self._reading(function)
-            row.function = guard(self._host.store.changes.observed_read(entry.name, function))
+    def _row(self, spec: CommandSpec, function: Handler) -> Row:
+        row = Row(spec.name, function, 0, 0, self.failures)
+        row.follow(spec)
+        self._count(row, spec.name)
         return row
 
     def _waiting(self, whole: Row, waits_if: Callable[[Any], bool] | None) -> Row:
         """A row that runs `whole` until it finds something; its connection is blocked meanwhile."""
         row = Row(whole.name, partial(self._wait, whole), whole.least, whole.most, self.failures)
-        row.whole, row.tally = whole, whole.tally
+        row.whole, row.tally, row.spec = whole, whole.tally, whole.spec
         row.offset, row.waits_if = whole.offset, waits_if
         return row
 
@@ -303,26 +273,27 @@ class Rows:
         row.refusal = error
         return row
 
-    def _reading(self, function: Callable[..., Any]) -> Callable[..., Any]:
+    def _reading(self, spec: CommandSpec, function: Handler) -> Handler:
         """Wrap a program's read to catch changes to the data. Tests check the built-in ones."""
-        if is_ours(function):
-            return function
         store = self._host.store
+        if spec.source is Source.BUILT_IN:
+            return function
         return Reading(function, store.notes, store.data)
 
-    def _writing(self, function: Callable[..., Any]) -> Callable[..., Any]:
+    def _writing(self, spec: CommandSpec) -> Handler:
         """Wrap a program's write to check that its values can be stored."""
-        applied = marks_of(function).applied
-        if applied is not None and self._host.store.level >= LEVEL:
-            return applied
-        return function if is_ours(function) else writing(function, self._host.store)
+        if spec.applied is not None and self._host.store.level >= LEVEL:
+            return spec.applied
+        if spec.source is not Source.HANDLER:
+            return spec.function
+        return writing(spec.function, self._host.store)
 
-    def _checked(self, name: str, kind: int, handler: Handler, run: Handler) -> Handler:
-        """Wrap `run`, which stands for `handler`, if nodes compare each of its outcomes."""
+    def _checked(self, name: str, spec: CommandSpec, run: Handler) -> Handler:
+        """Wrap `run`, which stands for a command, if nodes compare each of its outcomes."""
         outcome = self._host.store.outcome
-        if not outcome.is_on or (kind == BUILT_IN and handler not in RUN_SCRIPTS):
+        if not outcome.is_on or (spec.source is Source.BUILT_IN and spec.group != "scripting"):
             return run
-        return Checked(name, kind, run, outcome).call
+        return Checked(name, spec.source, run, outcome).call
 
     def note(self, name: str, noted: Noted, version: int) -> None:
         """Cache the digesting wrapper of a row that was looked up at `version`."""
@@ -351,20 +322,6 @@ class Rows:
         self.logged.clear()
         self._logged_inside.clear()
         self.noted.clear()
-
-
-def is_ours(function: Callable[..., Any]) -> bool:
-    """Whether a handler is built in."""
-    return str(getattr(function, "__module__", "")).startswith(OURS)
-
-
-def _kind_of(offset: int, name: str, function: Handler) -> int:
-    """Whose code a logged command runs. A step of a migration runs a machine's."""
-    if offset == SYSTEM_OFFSET:
-        return MACHINE if name.startswith(MIGRATE) else BUILT_IN
-    if marks_of(function).machine:
-        return MACHINE
-    return BUILT_IN if is_ours(function) else HANDLER
 
 
 def nowhere() -> CommandError:

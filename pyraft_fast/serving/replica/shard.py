@@ -51,7 +51,7 @@ from pyraft_fast.worker.commands.once import Once
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
 from pyraft_fast.worker.notifications.census import LEVEL as CENSUS_LEVEL
 from pyraft_fast.worker.notifications.census import Census
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.spec import Commands
 
 logger = logging.getLogger(__name__)
 

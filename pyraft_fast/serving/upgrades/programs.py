@@ -11,10 +11,8 @@ from typing import Any, Final
 from pyraft_fast.errors import RaftException
 from pyraft_fast.worker.data.agreement import Meaning, key_of
 from pyraft_fast.worker.fingerprint import fingerprint
-from pyraft_fast.worker.marks import marks_of
 from pyraft_fast.worker.reach import reach_of
-from pyraft_fast.worker.records import OURS
-from pyraft_fast.worker.versions import stated_of
+from pyraft_fast.worker.spec import declared
 
 REPLACED_MAX: Final = 4  # handlers of one command that are kept
 CURE: Final = (
@@ -58,15 +56,9 @@ def lacking(index: int, name: str, meaning: Meaning, is_begun: bool = False) -> 
 
 def meaning_of(function: Function, version: int, is_stated: bool) -> Meaning:
     """One version of a command, with the fingerprints of its handler."""
-    codes = marks_of(function).codes
+    codes = declared(function).codes
     code, reach = (fingerprint(function), reach_of(function)) if codes is None else codes()
     return Meaning(version, code, is_stated, reach)
-
-
-def is_built_in(name: str, function: Function) -> bool:
-    """Whether this is our own command of that name."""
-    ours = OURS.get(name)
-    return ours is not None and ours.function is function
 
 
 class Functions:
@@ -83,17 +75,17 @@ class Functions:
         """
         offers: dict[str, tuple[Meaning, ...]] = {}
         for offset, worker in list(self._worker_map.items()):
-            for row in worker.table.all_rows():
-                if row.logged and not is_built_in(row.name, row.function):
-                    key = key_of(offset, row.name)
-                    offers[key] = self._take(key, row.function)
+            for spec in worker.table.specs():
+                if spec.logged and not spec.is_built_in:
+                    key = key_of(offset, spec.name)
+                    offers[key] = self._take(key, spec.function)
         return offers
 
     def _take(self, key: str, function: Function) -> tuple[Meaning, ...]:
         known = self._known.setdefault(key, [])
         if known and known[0][1] is function:
             return tuple(meaning for meaning, _ in known)
-        stated = stated_of(function)
+        stated = declared(function).stated
         if stated is None:
             now = [(meaning_of(function, 1, False), function)]
         else:

@@ -62,8 +62,7 @@ from pyraft_fast.worker.data.agreement import (
 from pyraft_fast.worker.data.databases import COUNT, COUNT_FIRST, do_count
 from pyraft_fast.worker.data.databases import LEVEL as DATABASES_LEVEL
 from pyraft_fast.worker.data.watches import EXEC, UNWATCH, WATCH, do_exec, do_unwatch, do_watch
-from pyraft_fast.worker.marks import marks_of
-from pyraft_fast.worker.records import CONNECTION, OURS, level_of
+from pyraft_fast.worker.spec import CONNECTION, SPECS, Source, declare, declared, level_of
 from pyraft_fast.worker.upgrading import MIGRATE, MachineVersions, Note, early_pin
 
 logger = logging.getLogger(__name__)
@@ -524,7 +523,7 @@ class Versions:
         """The function that the log will run for a new write, or the error that refuses it."""
         self.look()  # first, so that a new agreement precedes this command in the log
         agreement = self.host.store.agreement
-        level = marks_of(function).level
+        level = declared(function).level if declared(function).machine else 1
         if agreement.level == 1 and level_of(name) == level == 1:
             return function
         if level > agreement.level:  # a program's command on a cluster that is upgraded
@@ -615,7 +614,7 @@ class Versions:
         if isinstance(said, Meaning) and not is_early:
             self.used[key] = said.version
             return self._find(key, said)
-        ours = OURS.get(low)
+        ours = SPECS.get(low)
         if (
             said is None
             and ours is not None
@@ -630,6 +629,7 @@ class Versions:
             # The text may differ between nodes, but not the class: RAFT.ONCE acts on it.
             raise TryAgain(str(self._refusal(key, low, said or ())))
 
+        declare(refused, source=Source.BUILT_IN)
         return refused
 
     def _step(self, name: str) -> Function:

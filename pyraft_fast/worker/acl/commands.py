@@ -14,7 +14,7 @@ from typing import Any, Final
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Map, Status
-from pyraft_fast.worker.acl.categories import CATEGORIES, Catalogue
+from pyraft_fast.worker.acl.catalogue import CATEGORIES, Catalogue
 from pyraft_fast.worker.acl.foreign import is_foreign
 from pyraft_fast.worker.acl.refusals import tried
 from pyraft_fast.worker.acl.user import (
@@ -28,9 +28,10 @@ from pyraft_fast.worker.acl.user import (
     hashed,
 )
 from pyraft_fast.worker.acl.users import DEFAULT, DELETE, SET, Users
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.admin.host import Node
+from pyraft_fast.worker.spec import ADMIN, Commands, sub
 from pyraft_fast.worker.types import RedisSet
-from pyraft_fast.worker.words import Words, arity_error, integer, subcommand_error
+from pyraft_fast.worker.words import Words, arity_error, integer
 
 COMMANDS: Final = Commands("server")
 BITS_MAX: Final = 4096
@@ -104,20 +105,20 @@ def knowing(catalogue: Catalogue) -> Knows:
             return ""
         if name[:1] == "@":
             return "" if name[1:] in CATEGORIES or name[1:] in catalogue.categories() else UNKNOWN
-        command, bar, sub = name.rpartition("|")
+        command, bar, last = name.rpartition("|")
         if not bar:
             return "" if catalogue.look_up(name) else UNKNOWN
         parent, bar, first = command.partition("|")
-        facts = catalogue.look_up(parent)
-        if facts is None or (bar and first not in facts):
+        spec = catalogue.look_up(parent)
+        if spec is None or (bar and first not in spec.subcommands):
             return UNKNOWN
-        if sign == "-" and sub not in facts:
+        if sign == "-" and last and last not in spec.subcommands:
             return UNKNOWN
         if bar:
             return NO_FIRST_WORD
-        if not sub:
+        if not last:
             return SYNTAX
-        return "" if sub in facts or len(facts) == 1 else UNKNOWN
+        return "" if last in spec.subcommands or not spec.subcommands else UNKNOWN
 
     return knows
 
@@ -125,7 +126,7 @@ def knowing(catalogue: Catalogue) -> Knows:
 class Acl:
     """The subcommands of ACL."""
 
-    def __init__(self, node: Any) -> None:
+    def __init__(self, node: Node) -> None:
         self.users: Users = node.store.databases.users
         self.catalogue = Catalogue(node.worker.table)
 
@@ -186,12 +187,12 @@ class Acl:
         if user is None:
             raise CommandError(f"User '{str(words[2])[:128]}' not found")
         command = words[3:]
-        facts = self.catalogue.find(command)
-        if facts is None:
+        spec = self.catalogue.find(command)
+        if spec is None:
             raise CommandError(f"Command '{str(command[0])[:128]}' not found")
         if not self.catalogue.fits(command):
             raise arity_error(str(command[0]).lower())
-        denial = user.denial(facts, command)
+        denial = user.denial(spec, command)
         return Status("OK") if denial is None else tried(denial)
 
     def setuser(self, words: Words) -> Any:
@@ -220,35 +221,37 @@ def _shown(rules: Rules) -> dict[str, Any]:
     }
 
 
-Function = Callable[[Acl, Words], Any]
 # Each subcommand's function, and its fewest and most words (0: no limit)
-HERE: Final[dict[str, tuple[Function, int, int]]] = {
-    "cat": (Acl.cat, 2, 3), "genpass": (Acl.genpass, 2, 3), "log": (Acl.log, 2, 3),
-    "save": (Acl.no_file, 2, 2), "load": (Acl.no_file, 2, 2), "help": (Acl.help, 2, 2),
-    "whoami": (Acl.whoami, 2, 2),
-}  # fmt: skip
-EVERYWHERE: Final[dict[str, tuple[Function, int, int]]] = {
-    "list": (Acl.show_all, 2, 2), "users": (Acl.names, 2, 2), "getuser": (Acl.getuser, 3, 3),
-    "dryrun": (Acl.dryrun, 4, 0), "setuser": (Acl.setuser, 3, 0),
-    "deluser": (Acl.deluser, 3, 0),
-}  # fmt: skip
+SUBCOMMANDS: Final = (
+    sub("CAT [category]", "Lists categories, or the commands of one.", Acl.cat, most=2),
+    sub("GENPASS [bits]", "Returns a random password.", Acl.genpass, most=2),
+    sub("HELP", "Lists the subcommands.", Acl.help),
+    sub("WHOAMI", "Returns the connection's user.", Acl.whoami, inline=True),
+    sub("LOG [count|RESET]", "Lists recent refusals.", Acl.log, most=2, acl=ADMIN),
+    sub("SAVE", "Refused; users are kept in the log.", Acl.no_file, acl=ADMIN),
+    sub("LOAD", "Refused; users are kept in the log.", Acl.no_file, acl=ADMIN),
+    sub("LIST", "Lists users with their rules.", Acl.show_all, acl=ADMIN, needs_data=True),
+    sub("USERS", "Lists the names of users.", Acl.names, acl=ADMIN, needs_data=True),
+    sub("GETUSER username", "Returns a user's rules.", Acl.getuser, acl=ADMIN, needs_data=True),
+    sub("DRYRUN username command [argument ...]", "Tests a user's rules.", Acl.dryrun,
+        acl=ADMIN, needs_data=True),
+    sub("SETUSER username [rule ...]", "Changes a user.", Acl.setuser, acl=ADMIN, needs_data=True),
+    sub("DELUSER username ...", "Deletes users.", Acl.deluser, acl=ADMIN, needs_data=True),
+)  # fmt: skip
 
 
-@COMMANDS.local("ACL subcommand [argument ...]", "6.0.0", "Manages users.")
-def do_acl(node: Any, words: Words) -> Any:
-    name = str(words[1]).lower()
-    found = HERE.get(name) or EVERYWHERE.get(name)
-    if found is None:
-        raise subcommand_error("acl", words[1])
-    function, least, most = found
-    if len(words) < least or 0 < most < len(words):
-        if most in (0, least):
-            raise arity_error(f"acl|{name}")
+@COMMANDS.local(
+    "ACL subcommand [argument ...]", "6.0.0", "Manages users.", acl="", subcommands=SUBCOMMANDS
+)
+def do_acl(node: Node, words: Words) -> Any:
+    chosen = COMMANDS["acl"].chosen_by(words)
+    if chosen.least < chosen.most < len(words) - 1:
         raise CommandError(
-            f"unknown subcommand or wrong number of arguments for '{name}'. Try ACL HELP."
+            f"unknown subcommand or wrong number of arguments for '{words[1].lower()}'. Try ACL "
+            "HELP."
         )
-    acl = Acl(node)
-    if name in HERE:
+    acl, function = Acl(node), COMMANDS["acl"].subcommand_in(words).function
+    if not chosen.needs_data:
         return function(acl, words)
     return _after(acl.users.catch_up(), lambda: function(acl, words), words)
 

@@ -16,8 +16,8 @@ vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vse
 client|capa client|import-source latency|graph script|debug script|show
 cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|count-failure-reports
 cluster|delslots cluster|delslotsrange cluster|failover cluster|flushslots cluster|forget
-cluster|meet cluster|myshardid cluster|replicas cluster|replicate cluster|reset cluster|saveconfig
-cluster|set-config-epoch cluster|setslot cluster|slaves cluster|slot-stats
+cluster|links cluster|meet cluster|myshardid cluster|replicas cluster|replicate cluster|reset
+cluster|saveconfig cluster|set-config-epoch cluster|setslot cluster|slaves cluster|slot-stats
 @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk
 """
 NAMES: Final = frozenset(_NAMES.split())

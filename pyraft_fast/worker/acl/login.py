@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyraft_fast.errors import Loading
-from pyraft_fast.worker.acl.categories import Catalogue
+from pyraft_fast.worker.acl.catalogue import Catalogue
 from pyraft_fast.worker.acl.user import User
 from pyraft_fast.worker.acl.users import Users
 
@@ -35,6 +35,6 @@ class Login:
             self._checked = user
         if user.allows_all:
             return True
-        facts = self._catalogue.find([*words])
-        is_complete = facts is not None and (facts.machine or self._catalogue.fits([*words]))
-        return facts is not None and bool(is_complete) and user.denial(facts, [*words]) is None
+        spec = self._catalogue.find([*words])
+        is_complete = spec is not None and (spec.machine or self._catalogue.fits([*words]))
+        return spec is not None and bool(is_complete) and user.denial(spec, [*words]) is None

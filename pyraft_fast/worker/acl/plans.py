@@ -5,16 +5,14 @@ A plan can only allow a command. Otherwise the full rules decide, and supply the
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Final
 
-from pyraft_fast.worker.acl.categories import BOTH, CHANNELS, GEO_OPTIONS, Facts
 from pyraft_fast.worker.acl.user import User
+from pyraft_fast.worker.commands.once import NAME as ONCE
+from pyraft_fast.worker.spec import BOTH, CommandSpec
 
 PLANS_MAX: Final = 1024  # per user; each spelling of a name counts
-# These have channels, or keys that their syntax does not show.
-_OTHERS: Final = frozenset({"raft.once", "sort", "sort_ro", *GEO_OPTIONS, *CHANNELS})
-_BY_OPTION: Final = frozenset({"bitfield", "set"})  # their access depends on options
 
 
 class Plan:
@@ -22,8 +20,8 @@ class Plan:
 
     __slots__ = ("first", "fits", "last", "least", "most", "step")
 
-    def __init__(self, facts: Facts, fits: list[Callable[[str], bool]] | None) -> None:
-        keys = facts.keys
+    def __init__(self, spec: CommandSpec, fits: list[Callable[[str], bool]] | None) -> None:
+        keys = spec.data_keys
         self.first, self.last = keys.first, keys.last
         self.step = keys.step if fits is not None else 0
         self.fits = fits or []
@@ -46,14 +44,13 @@ class Plan:
         return True
 
 
-def plan_of(user: User, found: Mapping[str, Facts], least: int, most: int) -> Plan | None:
+def plan_of(user: User, spec: CommandSpec, least: int, most: int) -> Plan | None:
     """Return a plan for a command, or None if it needs the full rules."""
-    facts, rules = found[""], user.own
-    if len(found) > 1 or facts.machine or facts.has_any_key or facts.name in _OTHERS:
+    if spec.subcommands or spec.machine or spec.has_any_key or spec.find_keys or spec.channels:
         return None
-    if facts.keys.count_at or facts.keys.behind or not rules.may_run(facts):
+    if spec.keys.count_at or spec.keys.behind or spec.name == ONCE or not user.own.may_run(spec):
         return None
-    is_clear = len(facts.access) == 1 and facts.name not in _BY_OPTION
-    plan = Plan(facts, rules.fits_for(facts.access[0] if is_clear else BOTH))
+    is_clear = len(spec.accesses) == 1 and spec.access_for is None
+    plan = Plan(spec, user.own.fits_for(spec.accesses[0] if is_clear else BOTH))
     plan.least, plan.most = least, most
     return plan

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import USER_CHARS_MAX
-from pyraft_fast.worker.acl.categories import BOTH, CHANGES, READS, Facts
+from pyraft_fast.worker.spec import BOTH, CHANGES, READS, CommandSpec
 from pyraft_fast.worker.words import Words, glob, raw
 
 ALL: Final = "@all"
@@ -25,7 +25,6 @@ HASH: Final = re.compile("[0-9a-f]{64}")
 BLANKS: Final = re.compile(r"\s+", re.ASCII)
 SPECIAL: Final = re.compile(r"[*?\[\\]")  # glob metacharacters
 NO_NAME: Final = re.compile(r"[\s\0]", re.ASCII)  # not allowed in patterns and user names
-ALWAYS: Final = frozenset({"auth", "hello", "quit", "raft.link", "reset"})  # allowed to everybody
 
 SYNTAX: Final = "Syntax error"
 UNKNOWN: Final = "Unknown command or category name in ACL"
@@ -157,37 +156,37 @@ class Rules:
 
     # Verdicts
 
-    def denial(self, facts: Facts, words: Words) -> Denial | None:
+    def denial(self, spec: CommandSpec, words: Words) -> Denial | None:
         """Return why this set refuses a command, or None if it allows it."""
-        if not self._may_run(facts, words):
-            return Denial(COMMAND, 0, facts.name)
+        if not self._may_run(spec, words):
+            return Denial(COMMAND, 0, spec.name)
         if self.keys is not None:
-            if facts.has_any_key and not self.may_use_all(BOTH):
+            if spec.has_any_key and not self.may_use_all(BOTH):
                 return Denial(KEY, 0, "*")
-            for at, (key, access) in enumerate(facts.keys_in(words)):
+            for at, (key, access) in enumerate(spec.keys_in(words)):
                 if not self._may_use(key, access):
                     return Denial(KEY, at, key)
-        if self.channels is not None:
-            for at, channel in enumerate(facts.channels_in(words)):
-                if not self.may_hear(channel, facts.name == "psubscribe"):
+        if self.channels is not None and spec.channels is not None:
+            for at, channel in enumerate(map(str, words[spec.channels])):
+                if not self.may_hear(channel, spec.name == "psubscribe"):
                     return Denial(CHANNEL, at, channel)
         return None
 
-    def _may_run(self, facts: Facts, words: Words) -> bool:
-        if facts.name in ALWAYS:
+    def _may_run(self, spec: CommandSpec, words: Words) -> bool:
+        if spec.before_auth:
             return True
-        if not facts.parent and len(words) > 1:
-            first = f"{facts.name}|{str(words[1]).lower()}"  # a rule may allow this word alone
+        if not spec.parent and len(words) > 1:
+            first = f"{spec.name}|{str(words[1]).lower()}"  # a rule may allow this word alone
             if first in self.commands:
-                return self._judge(facts, first)
-        verdict = self._verdicts.get(facts.name)
+                return self._judge(spec, first)
+        verdict = self._verdicts.get(spec.name)
         if verdict is None:
-            verdict = self._verdicts[facts.name] = self._judge(facts, facts.name)
+            verdict = self._verdicts[spec.name] = self._judge(spec, spec.name)
         return verdict
 
-    def may_run(self, facts: Facts) -> bool:
+    def may_run(self, spec: CommandSpec) -> bool:
         """Whether a command is allowed, leaving its arguments aside."""
-        return self._judge(facts, facts.name)
+        return self._judge(spec, spec.name)
 
     def fits_for(self, access: str) -> list[Fits] | None:
         """Return matchers for the keys that permit this access, or None if all keys do."""
@@ -197,10 +196,10 @@ class Rules:
             self._test_of(pattern) for pattern, allowed in self.keys.items() if access in allowed
         ]
 
-    def _judge(self, facts: Facts, first: str) -> bool:
+    def _judge(self, spec: CommandSpec, first: str) -> bool:
         for rule, is_allowed in reversed(self.commands.items()):
-            if rule in (ALL, facts.name, facts.parent, first) or (
-                rule[0] == "@" and rule[1:] in facts.categories
+            if rule in (ALL, spec.name, spec.parent, first) or (
+                rule[0] == "@" and rule[1:] in spec.categories
             ):
                 return is_allowed
         return False
@@ -368,20 +367,20 @@ class User:
             is_known |= hmac.compare_digest(one, given)
         return self.is_on and (is_known or self.has_no_password)
 
-    def denial(self, facts: Facts, words: Words) -> Denial | None:
+    def denial(self, spec: CommandSpec, words: Words) -> Denial | None:
         """Return why a command is refused, taken from the set that came closest to allowing it."""
-        worst = self.own.denial(facts, words)
+        worst = self.own.denial(spec, words)
         for rules in self.selectors:
             if worst is None:
                 break
-            found = rules.denial(facts, words)
+            found = rules.denial(spec, words)
             worst = None if found is None else max(worst, found, key=lambda one: one[:2])
         return worst
 
-    def may_read_all(self, facts: Facts, words: Words) -> bool:
+    def may_read_all(self, spec: CommandSpec, words: Words) -> bool:
         """Whether a single set of rules allows both the command and reading every key."""
         sets = (self.own, *self.selectors)
-        return any(one.may_use_all(READS) and one.denial(facts, words) is None for one in sets)
+        return any(one.may_use_all(READS) and one.denial(spec, words) is None for one in sets)
 
     def may_hear(self, channel: str, is_pattern: bool) -> bool:
         """Whether any set of rules allows subscribing to this channel or pattern."""

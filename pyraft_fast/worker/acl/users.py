@@ -19,9 +19,9 @@ from pyraft_fast.future import Future
 from pyraft_fast.limits import USERS_CHARS_MAX, USERS_MAX
 from pyraft_fast.passwords import trim
 from pyraft_fast.protocol.replies import Status
-from pyraft_fast.worker.acl.categories import ours
 from pyraft_fast.worker.acl.denials import Denials
 from pyraft_fast.worker.acl.user import Denial, User, hash_of, knows_all
+from pyraft_fast.worker.spec import built_in
 
 if TYPE_CHECKING:
     from pyraft_fast.worker.data.databases import Databases
@@ -47,7 +47,6 @@ class Users:
         "_databases",
         "_pinned",
         "_read",
-        "acting",
         "are_current",
         "catch_up",
         "denials",
@@ -65,12 +64,11 @@ class Users:
         self.own_hashes: list[str] = []  # of the password in this node's settings
         # The users that clients are checked against. They stay in force while a snapshot loads.
         self.known: dict[str, User] = {DEFAULT: User(DEFAULT, FREE)}
-        self.acting: User | None = None  # the user of the running script
         self._pinned: dict[str, str] | None = None
         self.are_current = threading.Event()  # clear while the node catches up with the log
         self.are_current.set()
         self.denials = Denials()
-        self.on_denied: Callable[[Denial], None] = nobody  # called when a script is refused
+        self.on_denied: Callable[[User, Denial], None] = nobody  # when a script is refused
         self.on_change: Callable[[str], None] = nobody  # gets the user's name, or "" for all users
         # Without a log, changes apply immediately.
         self.propose: Callable[[list[Any]], Future] = self._apply_now
@@ -215,7 +213,7 @@ class Users:
         return (
             user is not None
             and user.accepts(password)
-            and user.denial(ours(["info"]), ["info"]) is None
+            and user.denial(built_in(["info"]), ["info"]) is None
         )
 
 

@@ -15,18 +15,16 @@ from pyraft_fast._routing import slot_of
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import SLOTS
 from pyraft_fast.protocol.replies import Map, Status, Verbatim
-from pyraft_fast.worker.acl.categories import ours
 from pyraft_fast.worker.acl.user import User
+from pyraft_fast.worker.admin.host import Node
 from pyraft_fast.worker.admin.info import Facts, is_down, is_removed, split_addr
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.spec import ADMIN, Commands, built_in, sub, unbound
 from pyraft_fast.worker.words import (
     Words,
-    arity_error,
     cited,
     integer,
     option,
     raw,
-    subcommand_error,
 )
 
 COMMANDS: Final = Commands("cluster")
@@ -48,7 +46,7 @@ def refuse_probe(library: str, user: User, words: Words) -> CommandError | None:
     if not library.startswith("SE.Redis") or option(words[1]) != "NODES":
         return None
     config = ["config", "get", "databases"]
-    if user.denial(ours(config), config) is None:
+    if user.denial(built_in(config), config) is None:
         return None
     return CommandError("This instance has cluster support disabled")
 
@@ -73,7 +71,7 @@ def _health(facts: Facts, member: dict[str, Any]) -> str:
     return "loading" if is_loading else "online"
 
 
-def _slots(node: Any, words: Words) -> list[Any]:
+def _slots(node: Node, words: Words) -> list[Any]:
     facts = node.info_facts()
     master, *replicas = _members(facts)
     nodes = []
@@ -83,7 +81,7 @@ def _slots(node: Any, words: Words) -> list[Any]:
     return [[0, SLOTS - 1, *nodes]]
 
 
-def _shards(node: Any, words: Words) -> list[Any]:
+def _shards(node: Node, words: Words) -> list[Any]:
     facts = node.info_facts()
     nodes = []
     for at, member in enumerate(_members(facts)):
@@ -104,7 +102,7 @@ def _shards(node: Any, words: Words) -> list[Any]:
     return [Map({"slots": [0, SLOTS - 1], "nodes": nodes})]
 
 
-def _nodes(node: Any, words: Words) -> Verbatim:
+def _nodes(node: Node, words: Words) -> Verbatim:
     facts = node.info_facts()
     members = _members(facts)
     master = node_id(members[0]["nid"])
@@ -137,11 +135,11 @@ def replicas_in(nodes: str, master: Any) -> list[str]:
     return [line for line in lines.values() if line.split()[3] == master]
 
 
-def _replicas(node: Any, words: Words) -> list[str]:
+def _replicas(node: Node, words: Words) -> list[str]:
     return replicas_in(_nodes(node, words), str(words[2]))
 
 
-def _info(node: Any, words: Words) -> Verbatim:
+def _info(node: Node, words: Words) -> Verbatim:
     facts = node.info_facts()
     state = "ok" if facts.get("leader_nid") else "fail"
     return Verbatim(
@@ -154,53 +152,60 @@ def _info(node: Any, words: Words) -> Verbatim:
     )
 
 
-def _myid(node: Any, words: Words) -> str:
+def _myid(node: Node, words: Words) -> str:
     return node_id(node.nid)
 
 
-def _keyslot(node: Any, words: Words) -> int:
+def _keyslot(node: Node, words: Words) -> int:
     return slot_of(words[2])
 
 
-def _count_keys(node: Any, words: Words) -> int:
+def _count_keys(node: Node, words: Words) -> int:
     slot = integer(words[2])
     if not 0 <= slot < SLOTS:
         raise CommandError("Invalid slot")
     return sum(slot_of(key) == slot for key in node.store.live_keys())
 
 
-def _help(node: Any, words: Words) -> list[Status]:
-    return [Status(f"CLUSTER {name}") for name in SUBCOMMANDS]
+def _help(node: Node, words: Words) -> list[Status]:
+    specs = COMMANDS["cluster"].subcommands.items()
+    return [Status(f"CLUSTER {name.upper()}") for name, one in specs if one.function is not unbound]
 
 
-SUBCOMMANDS: Final[dict[str, tuple[Any, int]]] = {
-    "SLOTS": (_slots, 2),
-    "SHARDS": (_shards, 2),
-    "NODES": (_nodes, 2),
-    "REPLICAS": (_replicas, 3),
-    "SLAVES": (_replicas, 3),
-    "INFO": (_info, 2),
-    "MYID": (_myid, 2),
-    "KEYSLOT": (_keyslot, 3),
-    "COUNTKEYSINSLOT": (_count_keys, 3),
-    "HELP": (_help, 2),
-}
+SUBCOMMANDS: Final = (
+    sub("SLOTS", "Lists slot ranges with their nodes.", _slots),
+    sub("SHARDS", "Lists groups with their slots and nodes.", _shards),
+    sub("NODES", "Describes each node in a line.", _nodes),
+    sub("REPLICAS node-id", "Lists the followers of a leader.", _replicas, acl=ADMIN),
+    sub("SLAVES node-id", "Lists the followers of a leader.", _replicas, acl=ADMIN),
+    sub("INFO", "Returns the state of the cluster.", _info),
+    sub("MYID", "Returns this node's id.", _myid),
+    sub("KEYSLOT name", "Returns the slot of a key.", _keyslot),
+    sub("COUNTKEYSINSLOT slot", "Counts the keys of a slot.", _count_keys),
+    sub("HELP", "Lists the subcommands.", _help),
+    # Only a cluster of several groups has the rest; see `sharding.commands`.
+    sub("GETKEYSINSLOT slot count", "Lists the keys of a slot."),
+    sub("MIGRATESLOTS [argument ...]", "Moves slots to another group.", acl=ADMIN),
+    sub("GETSLOTMIGRATIONS", "Lists recent moves of slots.", acl=ADMIN),
+    sub("CANCELSLOTMIGRATIONS", "Cancels this group's moves.", acl=ADMIN),
+    sub("FORGET node-id", "Removes a group that has no slots.", acl=ADMIN),
+    sub("UNGROUP", "Makes the only group a plain cluster again.", acl=ADMIN),
+)  # fmt: skip
 
 
 @COMMANDS.local(
-    "CLUSTER subcommand [argument ...]", "3.0.0", "The group as one Redis Cluster shard."
+    "CLUSTER subcommand [argument ...]", "3.0.0", "The group as one Redis Cluster shard.", acl="",
+    leaderless=True, inline=True, subcommands=SUBCOMMANDS,
+)  # fmt: skip
+def do_cluster(node: Node, words: Words) -> Any:
+    return COMMANDS["cluster"].subcommand_in(words).function(node, words)
+
+
+@COMMANDS.local(
+    "ASKING", "3.0.0", "Accepted in a cluster of several groups.", fast=True, acl="connection"
 )
-def do_cluster(node: Any, words: Words) -> Any:
-    found = SUBCOMMANDS.get(option(words[1]))
-    if found is None:
-        raise subcommand_error("cluster", words[1])
-    function, size = found
-    if len(words) != size:
-        raise arity_error(f"cluster|{str(words[1]).lower()}")
-    return function(node, words)
-
-
-@COMMANDS.local("ASKING", "3.0.0", "Accepted in a cluster of several groups.")
-@COMMANDS.local("RAFT.GROUPS", "0.2.0", "Lists the groups with their nodes and slots.")
-def do_without_groups(node: Any, words: Words) -> None:
+@COMMANDS.local(
+    "RAFT.GROUPS", "0.2.0", "Lists the groups with their nodes and slots.", acl="connection"
+)
+def do_without_groups(node: Node, words: Words) -> None:
     raise CommandError("This instance has cluster support disabled")

@@ -7,76 +7,64 @@ arity, flags and first key.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Map, Status
-from pyraft_fast.worker.acl.categories import Catalogue, Facts
-from pyraft_fast.worker.admin.complexity import complexity_of
-from pyraft_fast.worker.admin.key_specs import BY_OPTION, key_specs, keys_and_flags
+from pyraft_fast.worker.acl.catalogue import Catalogue
+from pyraft_fast.worker.admin.host import Node
+from pyraft_fast.worker.admin.key_specs import key_specs, keys_and_flags
 from pyraft_fast.worker.commands import scripts
-from pyraft_fast.worker.marks import marks_of
-from pyraft_fast.worker.records import (
-    CONNECTION,
-    NO_KEYS,
-    OURS,
-    Command,
-    Commands,
-    Keys,
-    pieces,
-    record_of,
-)
-from pyraft_fast.worker.table import Row
-from pyraft_fast.worker.words import Words, arity_error, glob, option, subcommand_error
+from pyraft_fast.worker.spec import SPECS, Commands, CommandSpec, Source, sub
+from pyraft_fast.worker.syntax import NO_KEYS, pieces
+from pyraft_fast.worker.words import Words, glob, option
 
 COMMANDS: Final = Commands("server")
+_CONSTANT: Final = "O(1) for each argument and each element returned or removed"
+_ORDERED: Final = "O(log N) for each argument, plus O(1) for each element returned or removed"
 
 
-def all_rows(node: Any) -> list[Row]:
-    """List all of the node's commands, including connection commands."""
-    rows = {name: Row(name, one.entry) for name, one in OURS.items() if one.kind == CONNECTION}
-    rows.update((row.name, row) for row in node.worker.table.all_rows())
-    return [rows[name] for name in sorted(rows)]
+def _commands(node: Node) -> dict[str, CommandSpec]:
+    return Catalogue(node.worker.table).commands()
 
 
-def _flags(row: Row, record: Command, facts: Facts) -> list[Status]:
-    categories = facts.categories
-    is_script = "scripting" in categories and bool(facts.keys.count_at)
+def _chosen(node: Node, names: Words) -> list[CommandSpec | None]:
+    """The commands or subcommands with these names. Without names, all commands."""
+    commands = _commands(node)
+    known = {one.name: one for spec in commands.values() for one in spec.subcommands.values()}
+    known |= commands
+    return [known.get(str(name).lower()) for name in names or commands]
+
+
+def _flags(spec: CommandSpec, whole: CommandSpec) -> list[Status]:
+    categories = spec.categories
     flags = {
         "write": "write" in categories,
-        "readonly": "read" in categories or (is_script and not row.logged),
-        "denyoom": "write" in categories and marks_of(row.function).grows is True,
+        "readonly": "read" in categories or (spec.runs_script and not spec.logged),
+        "denyoom": "write" in categories and whole.grows is True,
         "admin": "admin" in categories and "fast" not in categories,  # not ROLE or LASTSAVE
         "pubsub": "pubsub" in categories,
-        "noscript": row.name not in scripts.ROWS,
+        "noscript": whole.name not in scripts.ROWS,
         "blocking": "blocking" in categories,
-        "loading": row.local,
-        "stale": row.local,
+        "loading": spec.local,
+        "stale": spec.local,
         "fast": "fast" in categories,
-        "no_auth": record.before_auth,
-        "no_mandatory_keys": is_script,
+        "no_auth": spec.before_auth,
+        "no_mandatory_keys": spec.runs_script,
         # Clients ask COMMAND GETKEYS for the keys of these.
-        "movablekeys": facts.keys.count_at or facts.keys.behind or record.name in BY_OPTION,
+        "movablekeys": spec.keys.count_at or spec.keys.behind or spec.find_keys,
     }
     return [Status(flag) for flag, is_set in flags.items() if is_set]
 
 
-def describe(row: Row, catalogue: Catalogue) -> list[Any]:
+def describe(spec: CommandSpec) -> list[Any]:
     """Describe a command and its subcommands for COMMAND INFO."""
-    record, found = record_of(row), catalogue.look_up(row.name) or {}
-
-    def entry(facts: Facts, arity: int, keys: Keys, subcommands: list[Any]) -> list[Any]:
-        categories = [Status(f"@{one}") for one in sorted(facts.categories)]
-        flags = _flags(row, record, facts)
-        return [facts.name, arity, flags, *keys[:3], categories, [], key_specs(facts), subcommands]
-
-    # Subcommands count their own arguments, so their arity here is only a lower bound.
-    subcommands = [
-        entry(one, -3 if one.keys.first else -2, one.keys, [])
-        for one in found.values()
-        if one.parent
-    ]
-    return entry(found[""], row.arity, record.keys, subcommands)
+    return [
+        spec.name, spec.arity, _flags(spec, SPECS.get(spec.parent, spec)), *spec.keys[:3],
+        [Status(f"@{one}") for one in sorted(spec.categories)], [], key_specs(spec),
+        [describe(one) for one in spec.subcommands.values()],
+    ]  # fmt: skip
 
 
 def _argument(word: str) -> dict[str, Any] | None:
@@ -113,51 +101,49 @@ def _token(word: str) -> dict[str, Any]:
     return {"name": word.lower(), "type": "pure-token", "token": word}
 
 
-def document(row: Row, catalogue: Catalogue) -> Map:
+def _complexity(spec: CommandSpec) -> str:
+    """How a command's running time grows. Some clients require this field."""
+    if spec.subcommands:
+        return "Depends on the subcommand"
+    if spec.source is not Source.BUILT_IN or spec.group == "scripting":
+        return "Depends on the code that runs"
+    is_ordered = spec.group in ("sorted-set", "geo", "stream")
+    return spec.complexity or (_ORDERED if is_ordered else _CONSTANT)
+
+
+def document(spec: CommandSpec) -> Map:
     """One command's value in COMMAND DOCS."""
-    record = record_of(row)
     fields: dict[str, Any] = {
-        "summary": record.summary, "since": record.since, "group": record.group,
-        "complexity": complexity_of(record, catalogue.look_up(row.name) or {}),
+        "summary": spec.summary, "since": spec.since, "group": spec.group,
+        "complexity": _complexity(spec),
     }  # fmt: skip
     arguments: list[Map] = []
-    for word in pieces(record.syntax):
+    for word in pieces(spec.syntax):
         argument = _argument(word)
         if argument is not None:
             arguments.append(Map(argument))
         elif arguments:
             arguments[-1].setdefault("flags", []).append(Status("multiple"))
-    if arguments:
+    if spec.subcommands:
+        fields["subcommands"] = Map({one.name: document(one) for one in spec.subcommands.values()})
+    elif arguments:
         fields["arguments"] = arguments
     return Map(fields)
 
 
-def _chosen(node: Any, names: Words) -> list[Row | None]:
-    rows = {row.name: row for row in all_rows(node)}
-    return [rows.get(str(name).lower()) for name in names]
+def _info(node: Node, words: Words) -> list[Any]:
+    specs = _chosen(node, words[2:])
+    described = {spec: describe(spec) for spec in set(specs) if spec is not None}
+    return [spec and described[spec] for spec in specs]
 
 
-def _info(node: Any, words: Words) -> list[Any]:
-    rows = {row.name: row for row in all_rows(node)}
-    names = [str(word).lower() for word in words[2:]] or list(rows)
-    catalogue = Catalogue(node.worker.table)
-    described = {}
-    for name in {name.partition("|")[0] for name in names}.union(names) & rows.keys():
-        entry = describe(rows[name], catalogue)
-        described.update({one[0]: one for one in (entry, *entry[-1])})
-    return [described.get(name) for name in names]
+def _docs(node: Node, words: Words) -> Map:
+    specs = dict.fromkeys(_chosen(node, words[2:]))
+    return Map({spec.name: document(spec) for spec in specs if spec is not None})
 
 
-def _docs(node: Any, words: Words) -> Map:
-    rows = _chosen(node, words[2:]) if len(words) > 2 else all_rows(node)
-    catalogue = Catalogue(node.worker.table)
-    return Map(
-        {row.name: document(row, catalogue) for row in dict.fromkeys(rows) if row is not None}
-    )
-
-
-def _list(node: Any, words: Words) -> list[str]:
-    names = [row.name for row in all_rows(node)]
+def _list(node: Node, words: Words) -> list[str]:
+    names = list(_commands(node))
     if len(words) == 2:
         return names
     if len(words) != 5 or option(words[2]) != "FILTERBY":
@@ -174,46 +160,43 @@ def _list(node: Any, words: Words) -> list[str]:
     raise CommandError("syntax error")
 
 
-def _getkeysandflags(node: Any, words: Words) -> list[Any]:
-    if len(words) < 4:
-        raise arity_error(f"command|{words[1].lower()}")
+def _getkeysandflags(node: Node, words: Words) -> list[Any]:
     catalogue, command = Catalogue(node.worker.table), words[2:]
-    facts = catalogue.find(command)
-    if facts is None:
+    spec = catalogue.find(command)
+    if spec is None:
         raise CommandError("Invalid command specified")
     if not catalogue.fits(command):
         raise CommandError("Invalid number of arguments specified for command")
-    if facts.keys == NO_KEYS:
+    if spec.data_keys == NO_KEYS:
         raise CommandError("The command has no key arguments")
-    facts.keys.of(command)  # raises for a wrong `numkeys`
-    return keys_and_flags(facts._replace(machine=""), command)
+    spec.keys.of(command)  # raises for a wrong `numkeys`
+    return keys_and_flags(replace(spec, machine=""), command)
 
 
-def _getkeys(node: Any, words: Words) -> list[Any]:
+def _getkeys(node: Node, words: Words) -> list[Any]:
     return [key for key, _ in _getkeysandflags(node, words)]
 
 
-@COMMANDS.local("COMMAND [subcommand] [argument ...]", "2.8.13", "Describes the commands.")
-def do_command(node: Any, words: Words) -> Any:
+def _help(node: Node, words: Words) -> list[Status]:
+    return [Status(f"COMMAND {name.upper()}") for name in ("", *COMMANDS["command"].subcommands)]
+
+
+SUBCOMMANDS: Final = (
+    sub("COUNT", "Counts the commands.", lambda node, words: len(_commands(node))),
+    sub("INFO [command ...]", "Returns the flags and keys of commands.", _info),
+    sub("DOCS [command ...]", "Returns the syntax of commands.", _docs),
+    sub("LIST [FILTERBY kind value]", "Lists the names of commands.", _list),
+    sub("GETKEYS command argument ...", "Returns the keys of a call.", _getkeys),
+    sub("GETKEYSANDFLAGS command argument ...", "Also returns their use.", _getkeysandflags),
+    sub("HELP", "Lists the subcommands.", _help),
+)  # fmt: skip
+
+
+@COMMANDS.local(
+    "COMMAND [subcommand] [argument ...]", "2.8.13", "Describes the commands.", acl="connection",
+    harmless=True, inline=True, subcommands=SUBCOMMANDS,
+)  # fmt: skip
+def do_command(node: Node, words: Words) -> Any:
     if len(words) == 1:
-        return _info(node, ["command", "info"])
-    name = option(words[1])
-    if name in ("COUNT", "HELP") and len(words) > 2:
-        raise arity_error(f"command|{name.lower()}")
-    if name == "COUNT":
-        return len(all_rows(node))
-    if name == "HELP":
-        return [Status(f"COMMAND {sub}") for sub in ("", "COUNT", *_SUBCOMMANDS)]
-    found = _SUBCOMMANDS.get(name)
-    if found is None:
-        raise subcommand_error("command", words[1])
-    return found(node, words)
-
-
-_SUBCOMMANDS: Final[dict[str, Any]] = {
-    "INFO": _info,
-    "DOCS": _docs,
-    "LIST": _list,
-    "GETKEYS": _getkeys,
-    "GETKEYSANDFLAGS": _getkeysandflags,
-}
+        return _info(node, words)
+    return COMMANDS["command"].subcommand_in(words).function(node, words)

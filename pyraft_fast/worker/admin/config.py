@@ -12,9 +12,10 @@ from pyraft_fast.protocol.replies import Map, Status
 from pyraft_fast.security.files import check_change
 from pyraft_fast.settings import SETTINGS, Setting, Settings
 from pyraft_fast.worker.admin import log_level
+from pyraft_fast.worker.admin.host import Node
 from pyraft_fast.worker.admin.parameters import ALIASES, PARAMETERS, Parameter
 from pyraft_fast.worker.admin.shared_settings import SHARED
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.spec import ADMIN, Commands, sub
 from pyraft_fast.worker.words import (
     Words,
     arity_error,
@@ -40,8 +41,20 @@ HELP
 OWN: Final = {one.config: name for name, one in SETTINGS.items() if one.config}
 
 
-@COMMANDS.local("CONFIG <GET|SET|RESETSTAT> [argument ...]", "2.0.0", "Reads or changes settings.")
-def do_config(node: Any, words: Words) -> Any:
+SUBCOMMANDS: Final = (
+    sub("GET parameter ...", "Returns settings.", acl=ADMIN, inline=True),
+    sub("SET parameter value ...", "Changes settings.", acl=ADMIN),
+    sub("RESETSTAT", "Resets the counters of INFO.", acl=ADMIN),
+    sub("REWRITE", "Refused; settings are not written to a file.", acl=ADMIN),
+    sub("HELP", "Lists the subcommands."),
+)  # fmt: skip
+
+
+@COMMANDS.local(
+    "CONFIG <GET|SET|RESETSTAT> [argument ...]", "2.0.0", "Reads or changes settings.", acl="",
+    leaderless=True, subcommands=SUBCOMMANDS,
+)  # fmt: skip
+def do_config(node: Node, words: Words) -> Any:
     name = option(words[1])
     if name == "GET" and len(words) > 2:
         return _get(node, words[2:])
@@ -61,7 +74,7 @@ def do_config(node: Any, words: Words) -> Any:
     raise subcommand_error("config", words[1])
 
 
-def _get(node: Any, patterns: Words) -> Map:
+def _get(node: Node, patterns: Words) -> Map:
     shown = show_settings(node.settings)
     found: dict[str, str] = {}
     for pattern in map(str, patterns):
@@ -73,7 +86,7 @@ def _get(node: Any, patterns: Words) -> Map:
     return Map(found)
 
 
-def _set(node: Any, words: Words) -> Any:
+def _set(node: Node, words: Words) -> Any:
     if len(words) % 2:
         raise syntax_error()
     wanted: dict[str, str] = {}

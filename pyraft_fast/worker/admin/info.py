@@ -44,9 +44,10 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status, Verbatim
+from pyraft_fast.worker.admin.host import Node
 from pyraft_fast.worker.notifications.channels import NAMED, PATTERN, SHARDED
-from pyraft_fast.worker.records import Commands
-from pyraft_fast.worker.words import Words, alone, arity_error, subcommand_error
+from pyraft_fast.worker.spec import ADMIN, Commands, sub
+from pyraft_fast.worker.words import Words, arity_error, subcommand_error
 
 COMMANDS: Final = Commands("server")
 
@@ -88,8 +89,11 @@ DOWN_MS: Final = 5000  # of silence; nodes hear from each other every second
 Facts = Mapping[str, Any]
 
 
-@COMMANDS.local("INFO [section ...]", "1.0.0", "Returns this node's state and statistics.")
-def do_info(node: Any, words: Words) -> Verbatim:
+@COMMANDS.local(
+    "INFO [section ...]", "1.0.0", "Returns this node's state and statistics.", acl="dangerous",
+    harmless=True, inline=True,
+)  # fmt: skip
+def do_info(node: Node, words: Words) -> Verbatim:
     wanted = {str(word).lower() for word in words[1:]} or {"default"}
     if {"all", "everything"} & wanted:
         wanted |= SECTIONS.keys()
@@ -137,7 +141,7 @@ def _connected(facts: Facts) -> list[dict[str, Any]]:
     return [one for one in members if one["nid"] != facts.get("nid") and not is_down(facts, one)]
 
 
-def _server(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+def _server(node: Node, facts: Facts) -> list[tuple[str, Any]]:
     uptime = int(facts.get("uptime_seconds", 0))
     return [
         ("redis_version", REDIS_VERSION),
@@ -159,7 +163,7 @@ def _server(node: Any, facts: Facts) -> list[tuple[str, Any]]:
     ]
 
 
-def _clients(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+def _clients(node: Node, facts: Facts) -> list[tuple[str, Any]]:
     return [
         ("connected_clients", facts.get("connected_clients", 0)),
         ("maxclients", facts.get("clients_max", 0)),
@@ -176,7 +180,7 @@ def _human(size: int) -> str:
     return f"{size}B"
 
 
-def _memory(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+def _memory(node: Node, facts: Facts) -> list[tuple[str, Any]]:
     """Report on the serving process. Free space in its heap counts as resident, but not as used."""
     held = int(facts.get("used_memory_rss", 0))
     sizes = {
@@ -204,7 +208,7 @@ def _memory(node: Any, facts: Facts) -> list[tuple[str, Any]]:
     ]
 
 
-def _persistence(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+def _persistence(node: Node, facts: Facts) -> list[tuple[str, Any]]:
     saving = int(bool(facts.get("saving", False)))
     status = "ok" if facts.get("last_save_ok", True) else "err"
     seconds = facts.get("last_save_duration_seconds", -1)
@@ -228,7 +232,7 @@ def _persistence(node: Any, facts: Facts) -> list[tuple[str, Any]]:
     return lines + [(f"wal_{name}", value) for name, value in facts.get("wal", {}).items()]
 
 
-def _stats(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+def _stats(node: Node, facts: Facts) -> list[tuple[str, Any]]:
     listeners = node.store.channels.of
     return [
         ("total_connections_received", facts.get("connections_total", 0)),
@@ -275,7 +279,7 @@ def _called(facts: Facts) -> Iterator[tuple[str, Any]]:
     return ((name, tallies[name]) for name in sorted(tallies) if tallies[name].calls)
 
 
-def _cpu(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+def _cpu(node: Node, facts: Facts) -> list[tuple[str, Any]]:
     own = resource.getrusage(resource.RUSAGE_SELF)
     ended = resource.getrusage(resource.RUSAGE_CHILDREN)
     return [
@@ -286,7 +290,7 @@ def _cpu(node: Any, facts: Facts) -> list[tuple[str, Any]]:
     ]
 
 
-def _commandstats(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+def _commandstats(node: Node, facts: Facts) -> list[tuple[str, Any]]:
     """Call counts are exact; times come from a sample."""
     lines = []
     for name, tally in _called(facts):
@@ -302,11 +306,11 @@ def _commandstats(node: Any, facts: Facts) -> list[tuple[str, Any]]:
     return lines
 
 
-def _errorstats(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+def _errorstats(node: Node, facts: Facts) -> list[tuple[str, Any]]:
     return [(f"errorstat_{code}", f"count={n}") for code, n in sorted(_errors_of(facts).items())]
 
 
-def _latencystats(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+def _latencystats(node: Node, facts: Facts) -> list[tuple[str, Any]]:
     lines = []
     for name, tally in _called(facts):
         if tally.times.count:
@@ -316,7 +320,7 @@ def _latencystats(node: Any, facts: Facts) -> list[tuple[str, Any]]:
     return lines
 
 
-def _replication(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+def _replication(node: Node, facts: Facts) -> list[tuple[str, Any]]:
     others = _connected(facts)
     index = facts.get("index", 0)
     if is_leader(facts):
@@ -356,7 +360,7 @@ def _last_heard(facts: Facts) -> list[tuple[str, int]]:
     return [("master_last_io_seconds_ago", ms // 1000) for ms in silent if ms >= 0]
 
 
-def _raft(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+def _raft(node: Node, facts: Facts) -> list[tuple[str, Any]]:
     lines = [(f"raft_{shown}", facts.get(name, "")) for shown, name in _RAFT_LINES.items()]
     lines.append(("raft_ready", int(facts.get("unready") == "")))
     for name in (
@@ -372,7 +376,7 @@ def _raft(node: Any, facts: Facts) -> list[tuple[str, Any]]:
     return lines
 
 
-def _keyspace(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+def _keyspace(node: Node, facts: Facts) -> list[tuple[str, Any]]:
     lines = []
     for store in node.store.databases.selectable():
         count, expires = store.live_count(), len(store.deadlines)
@@ -381,7 +385,7 @@ def _keyspace(node: Any, facts: Facts) -> list[tuple[str, Any]]:
     return lines
 
 
-def _cluster(node: Any, facts: Facts) -> list[tuple[str, Any]]:
+def _cluster(node: Node, facts: Facts) -> list[tuple[str, Any]]:
     return [("cluster_enabled", int(node.store.databases.gate.router is not None))]
 
 
@@ -404,9 +408,10 @@ SECTIONS: Final = {
 }
 
 
-@COMMANDS.local("ROLE", "2.8.12", "Returns this node's role.")
-def do_role(node: Any, words: Words) -> list[Any]:
-    alone(words)
+@COMMANDS.local(
+    "ROLE", "2.8.12", "Returns this node's role.", fast=True, acl=ADMIN, harmless=True, inline=True
+)
+def do_role(node: Node, words: Words) -> list[Any]:
     facts = node.info_facts()
     index = int(facts.get("index", 0))
     if not is_leader(facts):
@@ -420,8 +425,20 @@ def do_role(node: Any, words: Words) -> list[Any]:
     return ["master", index, replicas]
 
 
-@COMMANDS.local("MODULE subcommand [argument ...]", "4.0.0", "Lists modules; there are none.")
-def do_module(node: Any, words: Words) -> list[Status]:
+MODULE: Final = (
+    sub("LIST", "Returns an empty list.", acl=ADMIN),
+    sub("LOAD path [argument ...]", "Refused; there are no modules.", acl=ADMIN),
+    sub("LOADEX path [argument ...]", "Refused; there are no modules.", acl=ADMIN),
+    sub("UNLOAD name", "Refused; there are no modules.", acl=ADMIN),
+    sub("HELP", "Lists the subcommands."),
+)  # fmt: skip
+
+
+@COMMANDS.local(
+    "MODULE subcommand [argument ...]", "4.0.0", "Lists modules; there are none.", acl="",
+    inline=True, subcommands=MODULE,
+)  # fmt: skip
+def do_module(node: Node, words: Words) -> list[Status]:
     name = str(words[1]).lower()
     if name in ("load", "loadex", "unload"):
         raise CommandError("Redis modules are not supported; add commands in Python instead")

@@ -15,7 +15,8 @@ import msgspec
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import KIB
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.admin.host import Node
+from pyraft_fast.worker.spec import ADMIN, Commands
 from pyraft_fast.worker.words import Words, option, positive, syntax_error
 
 COMMANDS: Final = Commands("cluster")
@@ -27,7 +28,7 @@ VALUE_BYTES_MAX: Final = 64 * KIB  # longer values are cut
 GIVEN: Final = "@given"  # in a pydantic model, the codec's note of which fields were set
 
 
-def summaries(node: Any) -> list[dict[str, Any]]:
+def summaries(node: object) -> list[dict[str, Any]]:
     """The name, version and number of dict items of each of a node's machines."""
     machines = getattr(node, "machines", None)
     lineages = {} if machines is None else machines.versions.lineages
@@ -42,13 +43,10 @@ def summaries(node: Any) -> list[dict[str, Any]]:
 
 
 @COMMANDS.read(
-    "RAFT.STATE key [field] [FROM offset|ITEM name]",
-    "0.1.0",
-    "Shows the state of a typed machine as JSON.",
-    most=4,
-    pages=True,
-)
-def do_state(node: Any, words: Words) -> str:
+    "RAFT.STATE key [field] [FROM offset|ITEM name]", "0.1.0",
+    "Shows the state of a typed machine as JSON.", most=4, pages=True, acl=ADMIN, has_slot=False,
+)  # fmt: skip
+def do_state(node: Node, words: Words) -> str:
     """Return `{"machine", "version", "fields"}`. Each field has its `type`, and its `value` if set.
 
     A dict has `count`, `items` as pairs of key and value, and `next`, the offset of its next page

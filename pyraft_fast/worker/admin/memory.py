@@ -12,8 +12,9 @@ from pyraft_fast._memory import release
 from pyraft_fast.limits import MIB
 from pyraft_fast.protocol.replies import Map, Status, Verbatim
 from pyraft_fast.settings import NO_EVICTION
+from pyraft_fast.worker.admin.host import Node
 from pyraft_fast.worker.data.footprint import POOLS_PER_SECOND, table_bytes
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.spec import Commands, sub
 from pyraft_fast.worker.words import (
     Words,
     arity_error,
@@ -46,13 +47,22 @@ _NOTABLE_BYTES: Final = 32 * MIB
 _PURGE_POOLS_MAX: Final = 4 * POOLS_PER_SECOND  # the rest follows in the background
 
 
+SUBCOMMANDS: Final = (
+    sub("USAGE key [SAMPLES count]", "Estimates the memory of a key."),
+    sub("STATS", "Returns how this node uses its memory.", acl=""),
+    sub("DOCTOR", "Describes memory problems of this node.", acl=""),
+    sub("PURGE", "Returns free memory to the system.", acl=""),
+    sub("MALLOC-STATS", "Returns the allocator's statistics.", acl=""),
+    sub("HELP", "Lists the subcommands.", acl=""),
+)  # fmt: skip
+
+
 @COMMANDS.read(
-    "MEMORY <USAGE|STATS|DOCTOR|PURGE|MALLOC-STATS|HELP> [argument ...]",
-    "4.0.0",
-    "Reports the memory of a key or of the node.",
-    access="",
-)
-def do_memory(node: Any, words: Words) -> Any:
+    "MEMORY <USAGE|STATS|DOCTOR|PURGE|MALLOC-STATS|HELP> [argument ...]", "4.0.0",
+    "Reports the memory of a key or of the node.", access="", acl="", is_use=False, inline=True,
+    subcommands=SUBCOMMANDS,
+)  # fmt: skip
+def do_memory(node: Node, words: Words) -> Any:
     name = option(words[1])
     if name == "USAGE" and len(words) > 2:
         return _usage(node, words)
@@ -63,7 +73,7 @@ def do_memory(node: Any, words: Words) -> Any:
     raise subcommand_error("memory", words[1])
 
 
-def _usage(node: Any, words: Words) -> int | None:
+def _usage(node: Node, words: Words) -> int | None:
     key, samples = words[2], _SAMPLES
     for at in range(3, len(words), 2):
         if option(words[at]) != "SAMPLES" or at + 1 == len(words):
@@ -93,7 +103,7 @@ def _bytes_of(value: Any, samples: int) -> int:
     return own + size * (per_slot + sum(parts) // len(parts))
 
 
-def _stats(node: Any) -> Map:
+def _stats(node: Node) -> Map:
     facts = node.info_facts()
     used, peak = facts["used_memory"], facts["used_memory_peak"]
     dataset = facts["used_memory_dataset"]
@@ -122,7 +132,7 @@ def _tables(store: Any) -> Map:
     return Map({"overhead.hashtable.main": keys, "overhead.hashtable.expires": deadlines})
 
 
-def _doctor(node: Any) -> Verbatim:
+def _doctor(node: Node) -> Verbatim:
     facts = node.info_facts()
     used, peak, limit = facts["used_memory"], facts["used_memory_peak"], facts["maxmemory"]
     unused = facts["mem_fragmentation_bytes"]
@@ -145,7 +155,7 @@ def _doctor(node: Any) -> Verbatim:
     return Verbatim("\n\n".join(problems or ["No memory problems found on this node."]) + "\n")
 
 
-def _purge(node: Any) -> bool:
+def _purge(node: Node) -> bool:
     release(_PURGE_POOLS_MAX)
     return True
 

@@ -22,11 +22,20 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
+from pyraft_fast.worker.admin.host import Node
 from pyraft_fast.worker.admin.shutdown import shut_down_safely, siblings_of
 from pyraft_fast.worker.data.agreement import LEVEL
 from pyraft_fast.worker.data.codes import freeze
-from pyraft_fast.worker.marks import mark
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.spec import (
+    ADMIN,
+    ALL_KEYS,
+    INDIRECT,
+    ITERATION,
+    Commands,
+    not_in_groups,
+    sub,
+)
+from pyraft_fast.worker.syntax import ANY
 from pyraft_fast.worker.words import (
     Words,
     alone,
@@ -58,17 +67,17 @@ HELP: Final = (
 )
 
 
-@COMMANDS.local("ADD_NODE nid address", "0.1.0", "Adds a member to the cluster.")
-def do_add_node(node: Any, words: Words) -> Any:
+@COMMANDS.local("ADD_NODE nid address", "0.1.0", "Adds a member to the cluster.", acl=ADMIN)
+def do_add_node(node: Node, words: Words) -> Any:
     return node.request_change("add", str(words[1]), str(words[2]))
 
 
-@COMMANDS.local("DEL_NODE nid", "0.1.0", "Removes a member from the cluster.")
-def do_del_node(node: Any, words: Words) -> Any:
+@COMMANDS.local("DEL_NODE nid", "0.1.0", "Removes a member from the cluster.", acl=ADMIN)
+def do_del_node(node: Node, words: Words) -> Any:
     return _remove(node, str(words[1]))
 
 
-def _remove(node: Any, nid: str, is_everywhere: bool = False) -> Any:
+def _remove(node: Node, nid: str, is_everywhere: bool = False) -> Any:
     if (siblings := siblings_of(node)) is not None:
         if is_everywhere:
             return siblings.remove(nid)
@@ -77,9 +86,15 @@ def _remove(node: Any, nid: str, is_everywhere: bool = False) -> Any:
     return node.request_change("remove", nid, "")
 
 
-@COMMANDS.local("SAVE", "1.0.0", "Writes a snapshot and waits for it.")
-@COMMANDS.local("CHECKPOINT", "0.1.0", "Writes a snapshot and waits for it.")
-def do_checkpoint(node: Any, words: Words) -> Any:
+@COMMANDS.local(
+    "SAVE", "1.0.0", "Writes a snapshot and waits for it.", acl=ADMIN,
+    complexity=ALL_KEYS,
+)  # fmt: skip
+@COMMANDS.local(
+    "CHECKPOINT", "0.1.0", "Writes a snapshot and waits for it.", most=ANY, acl=ADMIN,
+    complexity=ALL_KEYS,
+)  # fmt: skip
+def do_checkpoint(node: Node, words: Words) -> Any:
     if len(words) > 1:
         raise CommandError(
             "a client cannot name the snapshot's file; CHECKPOINT takes no arguments"
@@ -87,54 +102,49 @@ def do_checkpoint(node: Any, words: Words) -> Any:
     return node.request_snapshot()
 
 
-@COMMANDS.local("BGSAVE [SCHEDULE]", "1.0.0", "Starts to write a snapshot.", most=1)
-def do_bgsave(node: Any, words: Words) -> Status:
+@COMMANDS.local(
+    "BGSAVE [SCHEDULE]", "1.0.0", "Starts to write a snapshot.", most=1, acl=ADMIN,
+    complexity=ALL_KEYS,
+)  # fmt: skip
+def do_bgsave(node: Node, words: Words) -> Status:
     if len(words) > 1 and option(words[1]) != "SCHEDULE":
         raise CommandError("syntax error")
     node.request_snapshot()
     return Status("Background saving started")
 
 
-@COMMANDS.local("BGREWRITEAOF", "1.0.0", "Starts to write a snapshot, which shortens the log.")
-def do_bgrewriteaof(node: Any, words: Words) -> Status:
-    alone(words)
+@COMMANDS.local(
+    "BGREWRITEAOF", "1.0.0", "Starts to write a snapshot, which shortens the log.", acl=ADMIN,
+    complexity=ALL_KEYS,
+)  # fmt: skip
+def do_bgrewriteaof(node: Node, words: Words) -> Status:
     node.request_snapshot()
     return Status("Background append only file rewriting started")
 
 
 @COMMANDS.write(
-    "RAFT.UPGRADE",
-    "0.1.0",
-    "Switches an upgraded cluster to the rules of this release.",
-    group="cluster",
-    level=3,
-    grows=False,
-)
-def do_upgrade(node: Any, words: Words) -> int:
-    """Return the level in force. Dispatching the command has already raised it."""
+    "RAFT.UPGRADE", "0.1.0", "Switches an upgraded cluster to the rules of this release.",
+    group="cluster", level=3, grows=False, acl=ADMIN, level_for=lambda words: LEVEL,
+)  # fmt: skip
+def do_upgrade(node: Node, words: Words) -> int:
+    """Return the level in force. Admitting the command has already raised it."""
     alone(words)
     return int(node.store.level)
 
 
-mark(do_upgrade, level=LEVEL)  # for new calls; logs have had the command since level 3
-
-
 @COMMANDS.local(
-    "RAFT.VERSIONS", "0.1.0", "The versions that the cluster and its nodes have.", group="cluster"
-)
-def do_versions(node: Any, words: Words) -> Any:
-    alone(words)
+    "RAFT.VERSIONS", "0.1.0", "The versions that the cluster and its nodes have.", group="cluster",
+    acl=ADMIN,
+)  # fmt: skip
+def do_versions(node: Node, words: Words) -> Any:
     return node.machines.versions.report()
 
 
 @COMMANDS.local(
-    "RAFT.BACKUP [name offset]",
-    "0.1.0",
-    "Starts a backup, or returns a piece of one.",
-    most=2,
-    group="cluster",
-)
-def do_backup(node: Any, words: Words) -> Any:
+    "RAFT.BACKUP [name offset]", "0.1.0", "Starts a backup, or returns a piece of one.", most=2,
+    group="cluster", acl=ADMIN, has_any_key=True, complexity=ALL_KEYS,
+)  # fmt: skip
+def do_backup(node: Node, words: Words) -> Any:
     """Without arguments, start a backup and return its name.
 
     With a name and an offset, return the file's length (-1 while it is being written) and the bytes
@@ -147,15 +157,17 @@ def do_backup(node: Any, words: Words) -> Any:
     return node.request_backup_piece(str(words[1]), positive(words[2]))
 
 
-@COMMANDS.local("LASTSAVE", "1.0.0", "Returns the time of the last snapshot or of the start.")
-def do_lastsave(node: Any, words: Words) -> int:
-    alone(words)
+@COMMANDS.local(
+    "LASTSAVE", "1.0.0", "Returns the time of the last snapshot or of the start.", fast=True,
+    acl=ADMIN, inline=True,
+)  # fmt: skip
+def do_lastsave(node: Node, words: Words) -> int:
     facts = node.info_facts()
     return int(facts.get("last_save_seconds", 0) or time.time() - facts.get("uptime_seconds", 0))
 
 
-@COMMANDS.local("SHUTDOWN [NOSAVE|SAVE]", "1.0.0", "Stops this node.")
-def do_shutdown(node: Any, words: Words) -> Any:
+@COMMANDS.local("SHUTDOWN [NOSAVE|SAVE]", "1.0.0", "Stops this node.", acl=ADMIN, leaderless=True)
+def do_shutdown(node: Node, words: Words) -> Any:
     for word in words[1:]:
         if option(word) not in ("NOSAVE", "SAVE", "NOW", "FORCE"):
             raise CommandError("syntax error")
@@ -163,27 +175,33 @@ def do_shutdown(node: Any, words: Words) -> Any:
     return {"quit": True}
 
 
-@COMMANDS.write("raft.shutdown", "0.1.0", "Stops every node; see RAFT SHUTDOWN ALL.", grows=False)
-def do_shutdown_all(node: Any, words: Words) -> bool:
+@COMMANDS.write(
+    "raft.shutdown", "0.1.0", "Stops every node; see RAFT SHUTDOWN ALL.", grows=False, acl=ADMIN
+)
+def do_shutdown_all(node: Node, words: Words) -> bool:
     """Stop this node, unless the entry is an old one."""
     node.shutdown_from_log(node.store.wall_ms)
     return True
 
 
-@COMMANDS.local("GETLOG [start] [end]", "0.1.0", "Shows entries of this node's log.", most=2)
-def do_getlog(node: Any, words: Words) -> Any:
+@COMMANDS.local(
+    "GETLOG [start] [end]", "0.1.0", "Shows entries of this node's log.", most=2, acl=ADMIN,
+    leaderless=True,
+)  # fmt: skip
+def do_getlog(node: Node, words: Words) -> Any:
     return _log(node, words[1:])
 
 
-def _log(node: Any, limits: Words) -> Any:
+def _log(node: Node, limits: Words) -> Any:
     start, end = ([positive(word) for word in limits] + [None, None])[:2]
     return node.read_log(start, end)
 
 
 @COMMANDS.read(
-    "GETDUMP [cursor] [count]", "0.1.0", "Returns keys and values as JSON, page by page.", most=2
-)
-def do_getdump(node: Any, words: Words) -> list[Any]:
+    "GETDUMP [cursor] [count]", "0.1.0", "Returns keys and values as JSON, page by page.", most=2,
+    acl="read admin dangerous", has_any_key=True, complexity=ITERATION, group_refusal=not_in_groups,
+)  # fmt: skip
+def do_getdump(node: Node, words: Words) -> list[Any]:
     """Return the next cursor ("0" at the end) and a JSON object."""
     cursor = positive(words[1], "invalid cursor") if len(words) > 1 else 0
     count = integer(words[2]) if len(words) > 2 else _PAGE_KEYS
@@ -199,7 +217,7 @@ def do_getdump(node: Any, words: Words) -> list[Any]:
     return [str(after), json.dumps(page, default=repr)]
 
 
-def raft_info(node: Any) -> str:
+def raft_info(node: Node) -> str:
     """RAFT INFO: pyraft's INFO keys and ours, as one JSON object."""
     facts = node.info_facts()
     names = "nid addr role state term index commit_index last_index leader_nid leader_addr cluster"
@@ -214,7 +232,7 @@ def raft_info(node: Any) -> str:
     return json.dumps(shown, default=str)
 
 
-def _raft_node(node: Any, words: Words) -> Any:
+def _raft_node(node: Node, words: Words) -> Any:
     name = option(words[2]) if len(words) > 2 else ""
     if name == "ADD" and len(words) == 5:
         return node.request_change("add", str(words[3]), str(words[4]))
@@ -229,8 +247,22 @@ def _raft_node(node: Any, words: Words) -> Any:
     raise arity_error("raft|node")
 
 
-@COMMANDS.local("RAFT subcommand [argument ...]", "0.1.0", "Manages the cluster.")
-def do_raft(node: Any, words: Words) -> Any:
+SUBCOMMANDS: Final = (
+    sub("INFO", "Returns the state of consensus as JSON.", harmless=True),
+    sub("LOG [start] [end]", "Returns log entries.", leaderless=True),
+    sub("NODE <ADD|REMOVE|PROMOTE|DEMOTE> nid [argument ...]", "Changes the members."),
+    sub("SNAPSHOT", "Writes a snapshot and waits for it."),
+    sub("TRANSFER [nid]", "Makes another node the leader."),
+    sub("SHUTDOWN [ALL]", "Stops this node, or all nodes."),
+    sub("HELP", "Lists the subcommands."),
+)  # fmt: skip
+
+
+@COMMANDS.local(
+    "RAFT subcommand [argument ...]", "0.1.0", "Manages the cluster.", acl=ADMIN,
+    complexity=INDIRECT, subcommands=SUBCOMMANDS,
+)  # fmt: skip
+def do_raft(node: Node, words: Words) -> Any:
     name, size = option(words[1]), len(words)
     if name == "INFO" and size == 2:
         return raft_info(node)

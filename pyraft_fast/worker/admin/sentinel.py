@@ -10,16 +10,16 @@ clients ask, and some would keep trying a dead master forever.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast.errors import CommandError, NoQuorum, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY, Map, Status
 from pyraft_fast.worker.admin.cluster import node_id
+from pyraft_fast.worker.admin.host import Node
 from pyraft_fast.worker.admin.info import DOWN_MS, Facts, is_down, split_addr
-from pyraft_fast.worker.records import Commands
-from pyraft_fast.worker.words import Words, arity_error, integer, option, subcommand_error
+from pyraft_fast.worker.spec import ADMIN, INDIRECT, Commands, sub
+from pyraft_fast.worker.words import Words, arity_error, integer, option
 
 COMMANDS: Final = Commands("server")
 
@@ -85,7 +85,7 @@ def _instance(facts: Facts, member: Member, name: str, flag: str) -> dict[str, A
     }
 
 
-def _master(node: Any, facts: Facts) -> Map:
+def _master(node: Node, facts: Facts) -> Map:
     leader = _leader(facts)
     name = node.settings.sentinel_name
     # Without a leader, clients should retry or ask another node.
@@ -110,21 +110,21 @@ def _master(node: Any, facts: Facts) -> Map:
     )
 
 
-def _masters(node: Any, facts: Facts, words: Words) -> list[Map]:
+def _masters(node: Node, facts: Facts, words: Words) -> list[Map]:
     return [_master(node, facts)]
 
 
-def _one_master(node: Any, facts: Facts, words: Words) -> Map:
+def _one_master(node: Node, facts: Facts, words: Words) -> Map:
     _check_name(node, words)
     return _master(node, facts)
 
 
-def _check_name(node: Any, words: Words) -> None:
+def _check_name(node: Node, words: Words) -> None:
     if str(words[2]) != node.settings.sentinel_name:
         raise CommandError("No such master with that name")
 
 
-def _address(node: Any, facts: Facts, words: Words) -> Any:
+def _address(node: Node, facts: Facts, words: Words) -> Any:
     leader = _leader(facts)
     if leader is None or str(words[2]) != node.settings.sentinel_name:
         return NIL_ARRAY
@@ -132,7 +132,7 @@ def _address(node: Any, facts: Facts, words: Words) -> Any:
     return [host, str(port)]
 
 
-def _replicas(node: Any, facts: Facts, words: Words) -> list[Map]:
+def _replicas(node: Node, facts: Facts, words: Words) -> list[Map]:
     _check_name(node, words)
     leader = _leader(facts) or {"nid": "", "addr": ""}
     host, port = split_addr(leader["addr"])
@@ -158,7 +158,7 @@ def _replicas(node: Any, facts: Facts, words: Words) -> list[Map]:
     return found
 
 
-def _sentinels(node: Any, facts: Facts, words: Words) -> list[Map]:
+def _sentinels(node: Node, facts: Facts, words: Words) -> list[Map]:
     _check_name(node, words)
     found = []
     for member in _others(facts, facts.get("nid", "")):
@@ -168,7 +168,7 @@ def _sentinels(node: Any, facts: Facts, words: Words) -> list[Map]:
     return found
 
 
-def _check_quorum(node: Any, facts: Facts, words: Words) -> Status:
+def _check_quorum(node: Node, facts: Facts, words: Words) -> Status:
     _check_name(node, words)
     voters = [one for one in facts.get("members", []) if one["nid"] in facts.get("voters", [])]
     usable = sum(not is_down(facts, one) for one in voters)
@@ -180,7 +180,7 @@ def _check_quorum(node: Any, facts: Facts, words: Words) -> Status:
     return Status(f"OK {usable} usable Sentinels. Quorum and failover authorization can be reached")
 
 
-def _is_down_by_address(node: Any, facts: Facts, words: Words) -> list[Any]:
+def _is_down_by_address(node: Node, facts: Facts, words: Words) -> list[Any]:
     """Answer the query that Sentinels send each other. We never grant a vote."""
     port = integer(words[3])
     integer(words[4])
@@ -189,25 +189,25 @@ def _is_down_by_address(node: Any, facts: Facts, words: Words) -> list[Any]:
     return [int(is_leader and leader is not None and is_down(facts, leader)), "*", 0]
 
 
-def _fail_over(node: Any, facts: Facts, words: Words) -> Any:
+def _fail_over(node: Node, facts: Facts, words: Words) -> Any:
     _check_name(node, words)
     return node.request_transfer("")
 
 
-SUBCOMMANDS: Final[dict[str, tuple[Callable[[Any, Facts, Words], Any], int]]] = {
-    "CKQUORUM": (_check_quorum, 3),
-    "FAILOVER": (_fail_over, 3),
-    "GET-MASTER-ADDR-BY-NAME": (_address, 3),
-    "HELP": (lambda node, facts, words: [Status(line) for line in HELP], 2),
-    "IS-MASTER-DOWN-BY-ADDR": (_is_down_by_address, 6),
-    "MASTER": (_one_master, 3),
-    "MASTERS": (_masters, 2),
-    "MYID": (lambda node, facts, words: node_id(node.nid), 2),
-    "PENDING-SCRIPTS": (lambda node, facts, words: [], 2),
-    "REPLICAS": (_replicas, 3),
-    "SENTINELS": (_sentinels, 3),
-    "SLAVES": (_replicas, 3),
-}
+SUBCOMMANDS: Final = (
+    sub("CKQUORUM name", "Tells whether a leader could be elected.", _check_quorum),
+    sub("FAILOVER name", "Makes another node the leader.", _fail_over),
+    sub("GET-MASTER-ADDR-BY-NAME name", "Returns the leader's address.", _address),
+    sub("HELP", "Lists the subcommands.", lambda *_: [Status(line) for line in HELP]),
+    sub("IS-MASTER-DOWN-BY-ADDR ip port epoch runid", "Tests a node.", _is_down_by_address),
+    sub("MASTER name", "Describes the leader.", _one_master),
+    sub("MASTERS", "Describes the leader, in a list.", _masters, inline=True),
+    sub("MYID", "Returns this node's id.", lambda node, *_: node_id(node.nid)),
+    sub("PENDING-SCRIPTS", "Returns an empty list.", lambda *_: []),
+    sub("REPLICAS name", "Describes the followers.", _replicas),
+    sub("SENTINELS name", "Describes the other nodes.", _sentinels),
+    sub("SLAVES name", "Describes the followers.", _replicas),
+)  # fmt: skip
 # The remaining subcommands manage settings that we keep elsewhere or do not have.
 ELSEWHERE: Final = (
     "CONFIG", "DEBUG", "FLUSHCONFIG", "INFO-CACHE", "MONITOR", "REMOVE", "RESET", "SET",
@@ -216,11 +216,11 @@ ELSEWHERE: Final = (
 
 
 @COMMANDS.local(
-    "SENTINEL [subcommand] [argument ...]",
-    "2.8.4",
-    "Tells Sentinel clients which node is the leader.",
-)
-def do_sentinel(node: Any, words: Words) -> Any:
+    "SENTINEL [subcommand] [argument ...]", "2.8.4",
+    "Tells Sentinel clients which node is the leader.", acl=ADMIN, complexity=INDIRECT,
+    leaderless=True, subcommands=SUBCOMMANDS,
+)  # fmt: skip
+def do_sentinel(node: Node, words: Words) -> Any:
     if len(words) < 2:
         raise arity_error("sentinel")
     name = option(words[1])
@@ -229,12 +229,7 @@ def do_sentinel(node: Any, words: Words) -> Any:
             f"SENTINEL {name} does not exist here: the cluster manages its own members; see "
             "RAFT HELP and CONFIG"
         )
-    found = SUBCOMMANDS.get(name)
-    if found is None:
-        raise subcommand_error("sentinel", words[1])
-    function, size = found
-    if len(words) != size:
-        raise arity_error(f"sentinel|{name.lower()}")
+    function = COMMANDS["sentinel"].subcommand_in(words).function
     answer = Future(words)
 
     def tell(asked: Future) -> None:

@@ -6,9 +6,10 @@ from typing import Any
 
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.future import Future
+from pyraft_fast.worker.admin.host import Node
 
 
-def shut_down_safely(node: Any) -> Future:
+def shut_down_safely(node: Node) -> Future:
     """Return a future of True once the node is stopping, or of the reason why it stays."""
     answer = Future(("raft", "shutdown"))
 
@@ -32,9 +33,9 @@ def shut_down_safely(node: Any) -> Future:
     return answer
 
 
-def siblings_of(node: Any) -> Any:
+def siblings_of(node: Node) -> Any:
     """The other groups that stop with this node (`sharding.siblings`), or None."""
-    router = node.store.databases.gate.router
+    router: Any = node.store.databases.gate.router
     return None if router is None else router.siblings
 
 

@@ -12,8 +12,11 @@ from pyraft_fast._digest import StringView
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import BULK_BYTES_MAX
 from pyraft_fast.worker.commands.strings import find_string, overwrite, shown, size_for_write
-from pyraft_fast.worker.data.store import Key, Store
-from pyraft_fast.worker.records import Commands, Keys
+from pyraft_fast.worker.data.store import Context, Key, Store
+from pyraft_fast.worker.lua import costs
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import LINEAR, Commands
+from pyraft_fast.worker.syntax import Keys
 from pyraft_fast.worker.words import Words, integer, option, raw, syntax_error
 
 COMMANDS: Final = Commands("bitmap")
@@ -47,10 +50,11 @@ def _bit_offset(word: Any, width: int = 0) -> int:
 
 
 @COMMANDS.write(
-    "SETBIT key offset value", "2.2.0", "Sets a bit and returns the old one.", level=2, access="RW"
-)
-def do_setbit(node: Any, words: Words) -> int:
-    store: Store = node.store
+    "SETBIT key offset value", "2.2.0", "Sets a bit and returns the old one.", level=2, access="RW",
+    pads=True, repeatable=True, events=events.set_bit,
+)  # fmt: skip
+def do_setbit(context: Context, words: Words) -> int:
+    store = context.store
     key = words[1]
     offset = _bit_offset(words[2])
     bit = integer(words[3], _NOT_BIT)
@@ -70,10 +74,10 @@ def _byte_at(store: Store, key: Key, place: int) -> int:
     return int.from_bytes(find_string(store, key).part(place, place + 1), "big")
 
 
-@COMMANDS.read("GETBIT key offset", "2.2.0", "Returns a bit.")
-def do_getbit(node: Any, words: Words) -> int:
+@COMMANDS.read("GETBIT key offset", "2.2.0", "Returns a bit.", fast=True)
+def do_getbit(context: Context, words: Words) -> int:
     offset = _bit_offset(words[2])
-    return _byte_at(node.store, words[1], offset >> 3) >> (7 - (offset & 7)) & 1
+    return _byte_at(context.store, words[1], offset >> 3) >> (7 - (offset & 7)) & 1
 
 
 class _Span(NamedTuple):
@@ -109,25 +113,31 @@ def _number(data: StringView, span: _Span) -> int:
     return value & ((1 << (span.stop - span.start)) - 1) if span.start & 7 else value
 
 
-@COMMANDS.read("BITCOUNT key [start end] [BYTE|BIT]", "2.6.0", "Counts the bits that are set.")
-def do_bitcount(node: Any, words: Words) -> int:
-    if not node.store.has(words[1]):
+@COMMANDS.read(
+    "BITCOUNT key [start end] [BYTE|BIT]", "2.6.0", "Counts the bits that are set.",
+    complexity=LINEAR, price=costs.bit_range,
+)  # fmt: skip
+def do_bitcount(context: Context, words: Words) -> int:
+    if not context.store.has(words[1]):
         return 0
-    data = find_string(node.store, words[1])
+    data = find_string(context.store, words[1])
     if len(words) == 3:
         raise syntax_error()
     span = _span(words, _COUNTED_AT, data.size) if len(words) > 3 else _Span(0, 8 * data.size)
     return _number(data, span).bit_count()
 
 
-@COMMANDS.read("BITPOS key bit [start] [end] [BYTE|BIT]", "2.8.7", "Finds the first 0 or 1 bit.")
-def do_bitpos(node: Any, words: Words) -> int:
+@COMMANDS.read(
+    "BITPOS key bit [start] [end] [BYTE|BIT]", "2.8.7", "Finds the first 0 or 1 bit.",
+    complexity=LINEAR, price=costs.bit_range,
+)  # fmt: skip
+def do_bitpos(context: Context, words: Words) -> int:
     bit = integer(words[2])
     if bit not in (0, 1):
         raise CommandError("The bit argument must be 1 or 0.")
-    if not node.store.has(words[1]):
+    if not context.store.has(words[1]):
         return -1 if bit else 0
-    data = find_string(node.store, words[1])
+    data = find_string(context.store, words[1])
     span = _span(words, 3, data.size) if len(words) > 3 else _Span(0, 8 * data.size)
     if span.start == span.stop:
         return -1
@@ -150,15 +160,13 @@ def _xor_keys(keys: Words) -> list[Any]:
 
 
 @COMMANDS.write(
-    "BITOP <AND|OR|XOR|NOT> destination key ...",
-    "2.6.0",
-    "Stores the result of a bitwise operation on strings.",
-    keys=Keys(2, -1, 1),
-    level=2,
-    access="W R",
-)
-def do_bitop(node: Any, words: Words) -> int:
-    store: Store = node.store
+    "BITOP <AND|OR|XOR|NOT> destination key ...", "2.6.0",
+    "Stores the result of a bitwise operation on strings.", keys=Keys(2, -1, 1), level=2,
+    access="W R", key_flags="OW update", complexity=LINEAR, price=costs.all_elements(12),
+    events=events.stores("set", 2),
+)  # fmt: skip
+def do_bitop(context: Context, words: Words) -> int:
+    store = context.store
     name, target, keys = option(words[1]), words[2], words[3:]
     if name not in ("AND", "OR", "XOR", "NOT"):
         raise syntax_error()
@@ -281,29 +289,30 @@ def _change(store: Store, key: Key, step: _Step) -> int | None:
     return value if step.name == "INCRBY" else old
 
 
-def _only_reads(node: Any, words: Words) -> Any:
+def _only_reads(context: Context, words: Words) -> Any:
     """Answer a BITFIELD that only has GETs, since it changes nothing."""
     steps = _read_steps(words)
     if any(step.name != "GET" for step in steps):
         return NotImplemented
-    data = find_string(node.store, words[1])
+    data = find_string(context.store, words[1])
     return [_get(data, step) for step in steps]
+
+
+def _bitfield_access(words: Words) -> str:
+    return "RW" if {"SET", "INCRBY"} & set(map(option, words[2:])) else "R"
 
 
 @COMMANDS.write(
     "BITFIELD key [GET encoding offset] [OVERFLOW <WRAP|SAT|FAIL>] [SET encoding offset value] "
     "[INCRBY encoding offset increment]",
-    "3.2.0",
-    "Reads and changes integers in a string.",
-    level=2,
-    idle=_only_reads,
-    access="RW",
-)
-def do_bitfield(node: Any, words: Words) -> Any:
-    answer = _only_reads(node, words)
+    "3.2.0", "Reads and changes integers in a string.", level=2, idle=_only_reads, access="RW",
+    pads=True, repeatable=True, access_for=_bitfield_access, events=events.set_bits,
+)  # fmt: skip
+def do_bitfield(context: Context, words: Words) -> Any:
+    answer = _only_reads(context, words)
     if answer is not NotImplemented:
         return answer
-    store: Store = node.store
+    store = context.store
     steps = _read_steps(words)
     key = words[1]
     size = max((s.offset + s.width + 7) >> 3 for s in steps if s.name != "GET")
@@ -312,9 +321,11 @@ def do_bitfield(node: Any, words: Words) -> Any:
     return [_change(store, key, step) for step in steps]
 
 
-@COMMANDS.read("BITFIELD_RO key [GET encoding offset ...]", "6.0.0", "Reads integers in a string.")
-def do_bitfield_ro(node: Any, words: Words) -> Any:
-    answer = _only_reads(node, words)
+@COMMANDS.read(
+    "BITFIELD_RO key [GET encoding offset ...]", "6.0.0", "Reads integers in a string.", fast=True
+)
+def do_bitfield_ro(context: Context, words: Words) -> Any:
+    answer = _only_reads(context, words)
     if answer is NotImplemented:
         raise CommandError("BITFIELD_RO only supports the GET subcommand")
     return answer

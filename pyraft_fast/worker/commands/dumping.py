@@ -19,9 +19,11 @@ from pyraft_fast.rdb.writing import write_stream
 from pyraft_fast.worker.commands.keys import type_name
 from pyraft_fast.worker.commands.strings import shown
 from pyraft_fast.worker.data import codes
-from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.data.store import Context, Store
 from pyraft_fast.worker.data.stream_codes import freeze_head, shift_times
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.lua import costs
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import LINEAR, Commands
 from pyraft_fast.worker.types import SortedSet, Stream, TreeNode
 from pyraft_fast.worker.words import Words, integer, option, raw, syntax_error
 
@@ -77,9 +79,18 @@ def rdb_entries(items: Iterable[Any], shift_ms: int) -> Iterator[Entry]:
                 yield Key(database, str(key), deadline, (STRING, ""), str(error))
 
 
-@COMMANDS.read("DUMP key", "2.6.0", "Returns a value as a payload for RESTORE.")
-def do_dump(node: Any, words: Words) -> bytes | Future | None:
-    store: Store = node.store
+def _is_long(store: Store, words: Words) -> bool:
+    """Whether this DUMP should run in steps; see `serving.clients.long_reads`."""
+    value = dict.get(store.data, words[1])
+    return type(value) is Stream and value.entries.size > LONG_STREAM_ENTRIES
+
+
+@COMMANDS.read(
+    "DUMP key", "2.6.0", "Returns a value as a payload for RESTORE.", complexity=LINEAR,
+    price=costs.all_elements(40), is_long=_is_long,
+)  # fmt: skip
+def do_dump(context: Context, words: Words) -> bytes | Future | None:
+    store = context.store
     value = store.find(words[1])
     if value is None:
         return None
@@ -95,12 +106,6 @@ def do_dump(node: Any, words: Words) -> bytes | Future | None:
         return dump_value(value_of(*codes.freeze(value)), store.shift_ms)
     except CommandError as error:
         raise CommandError(f"this {type_name(value)} cannot be dumped: {error}") from None
-
-
-def is_long_dump(store: Store, words: Words) -> bool:
-    """Whether this DUMP should run in steps; see `serving.clients.long_reads`."""
-    value = dict.get(store.data, words[1])
-    return type(value) is Stream and value.entries.size > LONG_STREAM_ENTRIES
 
 
 def _dump_in_steps(store: Store, stream: Stream) -> Future:
@@ -126,11 +131,17 @@ RESTORE_WORDS: Final = (
 
 
 @COMMANDS.write(
-    f"RESTORE-ASKING {RESTORE_WORDS}", "3.0.0", "As RESTORE; nodes of a cluster send it.", level=2
-)
-@COMMANDS.write(f"RESTORE {RESTORE_WORDS}", "2.6.0", "Sets a key from a payload of DUMP.", level=2)
-def do_restore(node: Any, words: Words) -> Status:
-    store: Store = node.store
+    f"RESTORE-ASKING {RESTORE_WORDS}", "3.0.0", "As RESTORE; nodes of a cluster send it.", level=2,
+    acl="keyspace write dangerous", key_flags="OW update", complexity=LINEAR,
+    price=costs.all_elements(40), events=events.restored,
+)  # fmt: skip
+@COMMANDS.write(
+    f"RESTORE {RESTORE_WORDS}", "2.6.0", "Sets a key from a payload of DUMP.", level=2,
+    acl="keyspace write dangerous", key_flags="OW update", complexity=LINEAR,
+    price=costs.all_elements(40), events=events.restored,
+)  # fmt: skip
+def do_restore(context: Context, words: Words) -> Status:
+    store = context.store
     key = words[1]
     options = _options(words)
     if "REPLACE" not in options and store.find_for_write(key) is not None:

@@ -10,8 +10,9 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._memory import Dice, Uses, sample
-from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.data.store import Context, Store
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import Commands
 from pyraft_fast.worker.words import Words, option, syntax_error
 
 COMMANDS: Final = Commands("generic")
@@ -21,18 +22,15 @@ SAMPLE_MIN: Final = 16  # keys sampled, even for a single eviction
 
 
 @COMMANDS.write(
-    "RAFT.EVICT <ALLKEYS|VOLATILE> key ...",
-    "0.2.0",
-    "Evicts keys to free memory.",
-    level=2,
-    grows=False,
-)
-def do_evict(node: Any, words: Words) -> int:
+    "RAFT.EVICT <ALLKEYS|VOLATILE> key ...", "0.2.0", "Evicts keys to free memory.", level=2,
+    grows=False, is_use=False, has_slot=False, keyspace="evict", events=events.evicted,
+)  # fmt: skip
+def do_evict(context: Context, words: Words) -> int:
     """VOLATILE skips keys without a deadline, which were overwritten after they were chosen."""
     which = option(words[1])
     if which not in (ALL, VOLATILE):
         raise syntax_error()
-    store: Store = node.store
+    store = context.store
     count = 0
     for key in words[2:]:
         if which == ALL or key in store.deadlines:

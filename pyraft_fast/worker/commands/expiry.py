@@ -10,8 +10,10 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
-from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker import effects
+from pyraft_fast.worker.data.store import Context, Store
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import Commands
 from pyraft_fast.worker.words import INT64_MAX, INT64_MIN, Words, cited, integer, is_int64, option
 
 COMMANDS: Final = Commands("generic")
@@ -42,8 +44,8 @@ def _absolute(store: Store, value: int, unit: str, name: str) -> int:
     return -value if unit in ("EXAT", "PXAT") and store.level > 1 else value
 
 
-def _expire(node: Any, words: Words, unit: str, name: str) -> int:
-    store: Store = node.store
+def _expire(context: Context, words: Words, unit: str, name: str) -> int:
+    store = context.store
     key = words[1]
     conditions = _conditions(words) if len(words) > 3 else None
     deadline = _absolute(store, integer(words[2]), unit, name)
@@ -82,37 +84,35 @@ def _conditions(words: Words) -> set[str]:
 
 
 @COMMANDS.write(
-    "EXPIRE key seconds [NX|XX|GT|LT]",
-    "1.0.0",
-    "Sets a key's time to live in seconds.",
-    grows=False,
-)
-def do_expire(node: Any, words: Words) -> int:
-    return _expire(node, words, "EX", "expire")
+    "EXPIRE key seconds [NX|XX|GT|LT]", "1.0.0", "Sets a key's time to live in seconds.",
+    grows=False, fast=True, effects=effects.deadline_only, events=events.expire,
+)  # fmt: skip
+def do_expire(context: Context, words: Words) -> int:
+    return _expire(context, words, "EX", "expire")
 
 
 @COMMANDS.write(
-    "PEXPIRE key milliseconds [NX|XX|GT|LT]",
-    "2.6.0",
-    "Sets a key's time to live in milliseconds.",
-    grows=False,
-)
-def do_pexpire(node: Any, words: Words) -> int:
-    return _expire(node, words, "PX", "pexpire")
+    "PEXPIRE key milliseconds [NX|XX|GT|LT]", "2.6.0", "Sets a key's time to live in milliseconds.",
+    grows=False, fast=True, effects=effects.deadline_only, events=events.expire,
+)  # fmt: skip
+def do_pexpire(context: Context, words: Words) -> int:
+    return _expire(context, words, "PX", "pexpire")
 
 
 @COMMANDS.write(
-    "EXPIREAT key unix-time [NX|XX|GT|LT]", "1.2.0", "Sets a key's expiry time.", grows=False
-)
-def do_expireat(node: Any, words: Words) -> int:
-    return _expire(node, words, "EXAT", "expireat")
+    "EXPIREAT key unix-time [NX|XX|GT|LT]", "1.2.0", "Sets a key's expiry time.", grows=False,
+    fast=True, effects=effects.deadline_only, events=events.expire,
+)  # fmt: skip
+def do_expireat(context: Context, words: Words) -> int:
+    return _expire(context, words, "EXAT", "expireat")
 
 
 @COMMANDS.write(
-    "PEXPIREAT key ms-time [NX|XX|GT|LT]", "2.6.0", "Sets a key's expiry time.", grows=False
-)
-def do_pexpireat(node: Any, words: Words) -> int:
-    return _expire(node, words, "PXAT", "pexpireat")
+    "PEXPIREAT key ms-time [NX|XX|GT|LT]", "2.6.0", "Sets a key's expiry time.", grows=False,
+    fast=True, effects=effects.deadline_only, events=events.expire,
+)  # fmt: skip
+def do_pexpireat(context: Context, words: Words) -> int:
+    return _expire(context, words, "PXAT", "pexpireat")
 
 
 def _end(store: Any, key: Any, shown: Callable[[int], int]) -> int:
@@ -123,31 +123,43 @@ def _end(store: Any, key: Any, shown: Callable[[int], int]) -> int:
     return -1 if deadline is None else shown(deadline)
 
 
-@COMMANDS.read("TTL key", "1.0.0", "Returns a key's time to live in seconds.")
-def do_ttl(node: Any, words: Words) -> int:
-    left = _end(node.store, words[1], node.store.left_ms)
+@COMMANDS.read(
+    "TTL key", "1.0.0", "Returns a key's time to live in seconds.", fast=True, is_use=False
+)
+def do_ttl(context: Context, words: Words) -> int:
+    left = _end(context.store, words[1], context.store.left_ms)
     return left if left < 0 else (left + 500) // 1000
 
 
-@COMMANDS.read("PTTL key", "2.6.0", "Returns a key's time to live in milliseconds.")
-def do_pttl(node: Any, words: Words) -> int:
-    return _end(node.store, words[1], node.store.left_ms)
+@COMMANDS.read(
+    "PTTL key", "2.6.0", "Returns a key's time to live in milliseconds.", fast=True, is_use=False
+)
+def do_pttl(context: Context, words: Words) -> int:
+    return _end(context.store, words[1], context.store.left_ms)
 
 
-@COMMANDS.read("EXPIRETIME key", "7.0.0", "Returns a key's expiry time in seconds.")
-def do_expiretime(node: Any, words: Words) -> int:
-    date = _end(node.store, words[1], node.store.date_ms)
+@COMMANDS.read(
+    "EXPIRETIME key", "7.0.0", "Returns a key's expiry time in seconds.", fast=True, is_use=False
+)
+def do_expiretime(context: Context, words: Words) -> int:
+    date = _end(context.store, words[1], context.store.date_ms)
     return date if date < 0 else (date + 500) // 1000
 
 
-@COMMANDS.read("PEXPIRETIME key", "7.0.0", "Returns a key's expiry time in milliseconds.")
-def do_pexpiretime(node: Any, words: Words) -> int:
-    return _end(node.store, words[1], node.store.date_ms)
+@COMMANDS.read(
+    "PEXPIRETIME key", "7.0.0", "Returns a key's expiry time in milliseconds.", fast=True,
+    is_use=False,
+)  # fmt: skip
+def do_pexpiretime(context: Context, words: Words) -> int:
+    return _end(context.store, words[1], context.store.date_ms)
 
 
-@COMMANDS.write("PERSIST key", "2.2.0", "Removes a key's expiry time.", grows=False)
-def do_persist(node: Any, words: Words) -> int:
-    store, key = node.store, words[1]
+@COMMANDS.write(
+    "PERSIST key", "2.2.0", "Removes a key's expiry time.", grows=False, fast=True,
+    effects=effects.deadline_only, events=events.if_counted("persist"),
+)  # fmt: skip
+def do_persist(context: Context, words: Words) -> int:
+    store, key = context.store, words[1]
     if not store.has_for_write(key) or key not in store.deadlines:
         return 0
     store.clear_ttl(key)

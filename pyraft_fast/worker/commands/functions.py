@@ -13,10 +13,12 @@ from pyraft_fast.errors import CommandError, NotBusy, RaftException
 from pyraft_fast.protocol.replies import Map, Status
 from pyraft_fast.rdb.payload import dump_libraries, restore_libraries
 from pyraft_fast.worker import growth
+from pyraft_fast.worker.acl.user import User
 from pyraft_fast.worker.commands.dumping import NEWER_FORMATS_LEVEL
 from pyraft_fast.worker.commands.scripts import run, sha_of
 from pyraft_fast.worker.data.libraries import Function, Libraries, Library
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.data.store import Context
+from pyraft_fast.worker.spec import Commands, sub
 from pyraft_fast.worker.types import RedisSet
 from pyraft_fast.worker.words import (
     Words,
@@ -60,7 +62,7 @@ ARITY: Final = {
 }  # fmt: skip
 
 
-def _read_code(node: Any, code: str) -> Library:
+def _read_code(context: Context, code: str) -> Library:
     """Parse a library's first line and load it to find its functions. Raises CommandError."""
     first, is_more, _ = code.partition("\n")
     if not code.startswith("#!"):
@@ -85,19 +87,27 @@ def _read_code(node: Any, code: str) -> Library:
             "Library names can only contain letters, numbers, or underscores(_) and must be at "
             "least one character long"
         )
-    return Library(name, code, _functions_of(node, code))
+    return Library(name, code, _functions_of(context, code))
 
 
-def _run(node: Any, code: str, function: str, count: int, words: Words, may_write: bool) -> Any:
+def _run(
+    context: Context,
+    code: str,
+    function: str,
+    count: int,
+    words: Words,
+    may_write: bool,
+    user: User | None = None,
+) -> Any:
     """Run a function, or list all if it is empty. Line 1 is blanked to keep line numbers."""
     sha, text = "library:" + sha_of(code), code[code.index("\n") :]
-    return run(node, sha, text, count, words, may_write, function)
+    return run(context, sha, text, count, words, may_write, user, function)
 
 
-def _functions_of(node: Any, code: str) -> tuple[Function, ...]:
+def _functions_of(context: Context, code: str) -> tuple[Function, ...]:
     """Return the functions that a library registers."""
     try:
-        found = _run(node, code, "", 0, ["function", "", "0"], may_write=False)
+        found = _run(context, code, "", 0, ["function", "", "0"], may_write=False)
     except RaftException as error:
         if str(error).startswith("Error compiling"):
             raise
@@ -105,11 +115,11 @@ def _functions_of(node: Any, code: str) -> tuple[Function, ...]:
         raise CommandError(f"Error registering functions: {said}") from None
     if not found:
         raise CommandError("No functions registered")
-    node.store.outcome.add(found)
+    context.store.outcome.add(found)
     return tuple(Function(name, said, tuple(flags)) for name, said, flags in found)
 
 
-def _looks(node: Any, words: Words) -> Any:
+def _looks(context: Context, words: Words) -> Any:
     """Answer the read-only subcommands. Return NotImplemented for the others."""
     name, count = option(words[1]), len(words)
     if name not in ARITY:
@@ -119,7 +129,7 @@ def _looks(node: Any, words: Words) -> Any:
         raise arity_error(f"function|{name.lower()}")
     if count > most and name not in ("LOAD", "LIST"):
         raise arity_error(f"function|{name.lower()}")
-    libraries: Libraries = node.store.libraries
+    libraries: Libraries = context.store.libraries
     if name == "LIST":
         return _list(libraries, words)
     if name == "STATS":
@@ -165,25 +175,34 @@ def _shown(library: Library, has_code: bool) -> Map:
     return shown
 
 
+SUBCOMMANDS: Final = (
+    sub("LOAD [REPLACE] code", "Loads a library.", acl="scripting write"),
+    sub("DELETE library", "Deletes a library.", acl="scripting write"),
+    sub("FLUSH [ASYNC|SYNC]", "Deletes all libraries.", acl="scripting write"),
+    sub("RESTORE payload [FLUSH|APPEND|REPLACE]", "Loads a dump.", acl="scripting write"),
+    sub("LIST [LIBRARYNAME pattern] [WITHCODE]", "Describes libraries."),
+    sub("STATS", "Counts libraries and functions."),
+    sub("DUMP", "Returns all libraries as a payload."),
+    sub("KILL", "Refused; functions end at their step limit."),
+    sub("HELP", "Lists the subcommands."),
+)  # fmt: skip
+
+
 @COMMANDS.write(
-    "FUNCTION subcommand [argument ...]",
-    "7.0.0",
-    "Manages libraries of functions.",
-    level=2,
-    idle=_looks,
-    grows=growth.of_verbs("LOAD", "RESTORE"),
-)
-def do_function(node: Any, words: Words) -> Any:
-    answer = _looks(node, words)
+    "FUNCTION subcommand [argument ...]", "7.0.0", "Manages libraries of functions.", level=2,
+    idle=_looks, grows=growth.of_verbs("LOAD", "RESTORE"), acl="", subcommands=SUBCOMMANDS,
+)  # fmt: skip
+def do_function(context: Context, words: Words) -> Any:
+    answer = _looks(context, words)
     if answer is not NotImplemented:
         return answer
-    libraries: Libraries = node.store.libraries
+    libraries: Libraries = context.store.libraries
     name = option(words[1])
     if name == "LOAD":
         for word in words[2:-1]:
             if option(word) != "REPLACE":
                 raise CommandError(f"Unknown option given: {cited(word):.128}")
-        library = _read_code(node, str(words[-1]))
+        library = _read_code(context, str(words[-1]))
         libraries.put(library, replace=len(words) > 3)
         return library.name
     if name == "DELETE":
@@ -194,31 +213,31 @@ def do_function(node: Any, words: Words) -> Any:
             raise CommandError("FUNCTION FLUSH only supports SYNC|ASYNC option")
         libraries.clear()
     else:
-        _restore(node, words)
+        _restore(context, words)
     return Status("OK")
 
 
-def _restore(node: Any, words: Words) -> None:
+def _restore(context: Context, words: Words) -> None:
     """Restore all libraries in a payload, or none if any of them fails."""
     policy = option(words[3]) if len(words) == 4 else "APPEND"
     if policy not in ("FLUSH", "APPEND", "REPLACE"):
         raise CommandError(
             "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."
         )
-    codes = restore_libraries(raw(str(words[2])), node.store.level >= NEWER_FORMATS_LEVEL)
+    codes = restore_libraries(raw(str(words[2])), context.store.level >= NEWER_FORMATS_LEVEL)
     together = Libraries()
     if policy != "FLUSH":
-        together.take(node.store.libraries)
+        together.take(context.store.libraries)
     for code in codes:
-        library = _read_code(node, text(code))
+        library = _read_code(context, text(code))
         if policy == "APPEND" and library.name in together.known:
             raise CommandError(f"Library {library.name} already exists")
         together.put(library, replace=policy == "REPLACE")
-    node.store.libraries.take(together)
+    context.store.libraries.take(together)
 
 
-def _call(node: Any, words: Words, only_reads: bool) -> Any:
-    found = node.store.libraries.find(str(words[1]))
+def _call(context: Context, words: Words, user: User | None, only_reads: bool) -> Any:
+    found = context.store.libraries.find(str(words[1]))
     if found is None:
         raise CommandError("Function not found")
     count = integer(words[2], "Bad number of keys provided")
@@ -226,23 +245,20 @@ def _call(node: Any, words: Words, only_reads: bool) -> Any:
     may_write = "no-writes" not in function.flags
     if only_reads and may_write:
         raise CommandError("Can not execute a script with write flag using *_ro command.")
-    return _run(node, library.code, function.name, count, words, may_write)
+    return _run(context, library.code, function.name, count, words, may_write, user)
 
 
 @COMMANDS.write(
-    "FCALL function numkeys [key ...] [arg ...]",
-    "7.0.0",
-    "Runs a function.",
-    level=2,
-    grows=growth.of_function,
-    access="RW",
-)
-def do_fcall(node: Any, words: Words) -> Any:
-    return _call(node, words, only_reads=False)
+    "FCALL function numkeys [key ...] [arg ...]", "7.0.0", "Runs a function.", level=2,
+    grows=growth.of_function, access="RW", runs_script=True,
+)  # fmt: skip
+def do_fcall(context: Context, words: Words, user: User | None = None) -> Any:
+    return _call(context, words, user, only_reads=False)
 
 
 @COMMANDS.read(
-    "FCALL_RO function numkeys [key ...] [arg ...]", "7.0.0", "Runs a function that only reads."
-)
-def do_fcall_ro(node: Any, words: Words) -> Any:
-    return _call(node, words, only_reads=True)
+    "FCALL_RO function numkeys [key ...] [arg ...]", "7.0.0", "Runs a function that only reads.",
+    runs_script=True,
+)  # fmt: skip
+def do_fcall_ro(context: Context, words: Words, user: User | None = None) -> Any:
+    return _call(context, words, user, only_reads=True)

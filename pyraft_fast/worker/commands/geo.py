@@ -23,8 +23,11 @@ from pyraft_fast.worker.commands.geohash import (
     ranges,
 )
 from pyraft_fast.worker.commands.zsets import do_zadd, zset
-from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.records import Commands, Keys
+from pyraft_fast.worker.data.store import Context, Store
+from pyraft_fast.worker.lua import costs
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import LOG_LINEAR, Commands
+from pyraft_fast.worker.syntax import Keys
 from pyraft_fast.worker.types import SortedSet
 from pyraft_fast.worker.words import Handler, Words, integer, number, option, syntax_error
 
@@ -95,9 +98,10 @@ def _show_place(place: tuple[float, float]) -> list[Digits]:
 
 
 @COMMANDS.write(
-    "GEOADD key [NX|XX] [CH] longitude latitude member ...", "3.2.0", "Adds locations.", level=2
-)
-def do_geoadd(node: Any, words: Words) -> Any:
+    "GEOADD key [NX|XX] [CH] longitude latitude member ...", "3.2.0", "Adds locations.", level=2,
+    repeatable=True, events=events.added_scores,
+)  # fmt: skip
+def do_geoadd(context: Context, words: Words) -> Any:
     at = 2
     while at < len(words) and option(words[at]) in ("NX", "XX", "CH"):
         at += 1
@@ -107,30 +111,31 @@ def do_geoadd(node: Any, words: Words) -> Any:
     pairs: list[Any] = []
     for place in range(at, len(words), 3):
         pairs += (float(encode(*_point(words[place : place + 2]))), words[place + 2])
-    return do_zadd(node, ["zadd", words[1], *words[2:at], *pairs])
+    return do_zadd(context, ["zadd", words[1], *words[2:at], *pairs])
 
 
 @COMMANDS.read("GEOPOS key [member ...]", "3.2.0", "Returns longitudes and latitudes.")
-def do_geopos(node: Any, words: Words) -> list[Any]:
-    value = zset(node.store.find(words[1])) or SortedSet()
+def do_geopos(context: Context, words: Words) -> list[Any]:
+    value = zset(context.store.find(words[1])) or SortedSet()
     scores = map(value.score, words[2:])
     return [NIL_ARRAY if score is None else _show_place(decode(score)) for score in scores]
 
 
 @COMMANDS.read("GEOHASH key [member ...]", "3.2.0", "Returns geohash strings.")
-def do_geohash(node: Any, words: Words) -> list[str | None]:
-    value = zset(node.store.find(words[1])) or SortedSet()
+def do_geohash(context: Context, words: Words) -> list[str | None]:
+    value = zset(context.store.find(words[1])) or SortedSet()
     return [None if score is None else letters(score) for score in map(value.score, words[2:])]
 
 
 @COMMANDS.read(
-    "GEODIST key member1 member2 [M|KM|FT|MI]", "3.2.0", "Returns the distance between two members."
-)
-def do_geodist(node: Any, words: Words) -> str | None:
+    "GEODIST key member1 member2 [M|KM|FT|MI]", "3.2.0",
+    "Returns the distance between two members.",
+)  # fmt: skip
+def do_geodist(context: Context, words: Words) -> str | None:
     if len(words) > 5:
         raise syntax_error()
     meters = _unit(words[4]) if len(words) == 5 else 1.0
-    value = zset(node.store.find(words[1])) or SortedSet()
+    value = zset(context.store.find(words[1])) or SortedSet()
     first, second = value.score(words[2]), value.score(words[3])
     if first is None or second is None:
         return None
@@ -312,23 +317,20 @@ _AREA: Final = (
 
 
 @COMMANDS.read(
-    f"GEOSEARCH key {_AREA} [WITHCOORD] [WITHDIST] [WITHHASH]",
-    "6.2.0",
-    "Returns the members in a circle or box.",
-)
-def do_geosearch(node: Any, words: Words) -> Any:
-    return _searched(node.store, words)
+    f"GEOSEARCH key {_AREA} [WITHCOORD] [WITHDIST] [WITHHASH]", "6.2.0",
+    "Returns the members in a circle or box.", complexity=LOG_LINEAR, price=costs.area,
+)  # fmt: skip
+def do_geosearch(context: Context, words: Words) -> Any:
+    return _searched(context.store, words)
 
 
 @COMMANDS.write(
-    f"GEOSEARCHSTORE destination source {_AREA} [STOREDIST]",
-    "6.2.0",
-    "Stores the members in a circle or box.",
-    level=2,
-    access="W R",
-)
-def do_geosearchstore(node: Any, words: Words) -> Any:
-    return _searched(node.store, [words[0], *words[2:]], words[1])
+    f"GEOSEARCHSTORE destination source {_AREA} [STOREDIST]", "6.2.0",
+    "Stores the members in a circle or box.", level=2, access="W R", key_flags="OW update",
+    complexity=LOG_LINEAR, price=costs.area, events=events.stores("geosearchstore"),
+)  # fmt: skip
+def do_geosearchstore(context: Context, words: Words) -> Any:
+    return _searched(context.store, [words[0], *words[2:]], words[1])
 
 
 def _read_radius(store: Store, words: Words, by_member: bool, may_store: bool = True) -> _Request:
@@ -349,9 +351,9 @@ def _read_radius(store: Store, words: Words, by_member: bool, may_store: bool = 
 def _without_store(by_member: bool) -> Handler:
     """Build the handler for calls without STORE, which change nothing."""
 
-    def answer(node: Any, words: Words) -> Any:
-        request = _read_radius(node.store, words, by_member)
-        return _answer(node.store, request) if request.target is None else NotImplemented
+    def answer(context: Context, words: Words) -> Any:
+        request = _read_radius(context.store, words, by_member)
+        return _answer(context.store, request) if request.target is None else NotImplemented
 
     return answer
 
@@ -360,45 +362,54 @@ _RADIUS: Final = "radius unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count] [A
 _STORE: Final = "[STORE key|STOREDIST key]"
 
 
-@COMMANDS.write(
-    f"GEORADIUS key longitude latitude {_RADIUS} {_STORE}",
-    "3.2.0",
-    "Returns or stores the members in a circle around a point.",
-    keys=Keys(1, 1, 1),
-    level=2,
-    idle=_without_store(by_member=False),
-    access="R W",
-)
-def do_georadius(node: Any, words: Words) -> Any:
-    return _answer(node.store, _read_radius(node.store, words, by_member=False))
+def _keys_from(first: int) -> Callable[[Words], list[tuple[str, str]]]:
+    """Find the keys of a command whose options begin at word `first`."""
+
+    def find(words: Words) -> list[tuple[str, str]]:
+        places = range(first, len(words) - 1)
+        stored = [words[at + 1] for at in places if option(words[at]) in ("STORE", "STOREDIST")]
+        return [(str(words[1]), "R"), *((str(key), "W") for key in stored)]
+
+    return find
 
 
 @COMMANDS.write(
-    f"GEORADIUSBYMEMBER key member {_RADIUS} {_STORE}",
-    "3.2.0",
-    "Returns or stores the members in a circle around one of them.",
-    keys=Keys(1, 1, 1),
-    level=2,
-    idle=_without_store(by_member=True),
-    access="R W",
-)
-def do_georadiusbymember(node: Any, words: Words) -> Any:
-    return _answer(node.store, _read_radius(node.store, words, by_member=True))
+    f"GEORADIUS key longitude latitude {_RADIUS} {_STORE}", "3.2.0",
+    "Returns or stores the members in a circle around a point.", keys=Keys(1, 1, 1), level=2,
+    idle=_without_store(by_member=False), access="R W", key_flags="OW update",
+    complexity=LOG_LINEAR, price=costs.area, find_keys=_keys_from(6),
+    events=events.may_store(events.ZSET, "georadiusstore"),
+)  # fmt: skip
+def do_georadius(context: Context, words: Words) -> Any:
+    return _answer(context.store, _read_radius(context.store, words, by_member=False))
+
+
+@COMMANDS.write(
+    f"GEORADIUSBYMEMBER key member {_RADIUS} {_STORE}", "3.2.0",
+    "Returns or stores the members in a circle around one of them.", keys=Keys(1, 1, 1), level=2,
+    idle=_without_store(by_member=True), access="R W", key_flags="OW update", complexity=LOG_LINEAR,
+    price=costs.area, find_keys=_keys_from(5),
+    events=events.may_store(events.ZSET, "georadiusstore"),
+)  # fmt: skip
+def do_georadiusbymember(context: Context, words: Words) -> Any:
+    return _answer(context.store, _read_radius(context.store, words, by_member=True))
 
 
 @COMMANDS.read(
-    f"GEORADIUS_RO key longitude latitude {_RADIUS}",
-    "3.2.10",
-    "Returns the members in a circle around a point.",
-)
-def do_georadius_ro(node: Any, words: Words) -> Any:
-    return _answer(node.store, _read_radius(node.store, words, by_member=False, may_store=False))
+    f"GEORADIUS_RO key longitude latitude {_RADIUS}", "3.2.10",
+    "Returns the members in a circle around a point.", complexity=LOG_LINEAR, price=costs.area,
+)  # fmt: skip
+def do_georadius_ro(context: Context, words: Words) -> Any:
+    return _answer(
+        context.store, _read_radius(context.store, words, by_member=False, may_store=False)
+    )
 
 
 @COMMANDS.read(
-    f"GEORADIUSBYMEMBER_RO key member {_RADIUS}",
-    "3.2.10",
-    "Returns the members in a circle around one of them.",
-)
-def do_georadiusbymember_ro(node: Any, words: Words) -> Any:
-    return _answer(node.store, _read_radius(node.store, words, by_member=True, may_store=False))
+    f"GEORADIUSBYMEMBER_RO key member {_RADIUS}", "3.2.10",
+    "Returns the members in a circle around one of them.", complexity=LOG_LINEAR, price=costs.area,
+)  # fmt: skip
+def do_georadiusbymember_ro(context: Context, words: Words) -> Any:
+    return _answer(
+        context.store, _read_radius(context.store, words, by_member=True, may_store=False)
+    )

@@ -13,9 +13,11 @@ from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.worker.commands import longdouble
 from pyraft_fast.worker.commands.picks import pick_key, pick_keys
 from pyraft_fast.worker.commands.strings import is_string, shown
-from pyraft_fast.worker.data.store import Key, Store
+from pyraft_fast.worker.data.store import Context, Key, Store
 from pyraft_fast.worker.idle import has_none
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.lua import costs
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import ITERATION, Commands
 from pyraft_fast.worker.types import FlatMap, Pairs, TreeNode
 from pyraft_fast.worker.words import (
     INT64_MAX,
@@ -55,10 +57,13 @@ def _made(store: Store, key: Key) -> dict[Any, Any]:
     return value if type(value) is dict else _hash(value)
 
 
-@COMMANDS.write("HSET key field value ...", "2.0.0", "Sets fields of a hash.")
-def do_hset(node: Any, words: Words) -> int:
+@COMMANDS.write(
+    "HSET key field value ...", "2.0.0", "Sets fields of a hash.", fast=True, repeatable=True,
+    events=events.always("hset"),
+)  # fmt: skip
+def do_hset(context: Context, words: Words) -> int:
     size = len(words)
-    store: Store = node.store
+    store = context.store
     key = words[1]
     if key in store.deadlines:
         store.drop_due(key)
@@ -78,75 +83,84 @@ def do_hset(node: Any, words: Words) -> int:
     return len(value) - before
 
 
-@COMMANDS.write("HMSET key field value ...", "2.0.0", "Sets fields of a hash.")
-def do_hmset(node: Any, words: Words) -> bool:
-    do_hset(node, words)
+@COMMANDS.write(
+    "HMSET key field value ...", "2.0.0", "Sets fields of a hash.", fast=True, repeatable=True,
+    events=events.always("hset"),
+)  # fmt: skip
+def do_hmset(context: Context, words: Words) -> bool:
+    do_hset(context, words)
     return True
 
 
-def _has_field(node: Any, words: Words) -> Any:
-    value = node.store.find(words[1])
+def _has_field(context: Context, words: Words) -> Any:
+    value = context.store.find(words[1])
     return NotImplemented if value is None or words[2] not in _hash(value) else 0
 
 
 @COMMANDS.write(
-    "HSETNX key field value", "2.0.0", "Sets a field if it does not exist.", idle=_has_field
-)
-def do_hsetnx(node: Any, words: Words) -> int:
-    value = _made(node.store, words[1])
+    "HSETNX key field value", "2.0.0", "Sets a field if it does not exist.", idle=_has_field,
+    fast=True, key_flags="RW insert", repeatable=True, events=events.if_counted("hset"),
+)  # fmt: skip
+def do_hsetnx(context: Context, words: Words) -> int:
+    value = _made(context.store, words[1])
     if words[2] in value:
         return 0
     value[words[2]] = words[3]
     return 1
 
 
-@COMMANDS.read("HGET key field", "2.0.0", "Returns the value of a field.")
-def do_hget(node: Any, words: Words) -> Any:
-    return _hash(node.store.find(words[1])).get(words[2])
+@COMMANDS.read("HGET key field", "2.0.0", "Returns the value of a field.", fast=True)
+def do_hget(context: Context, words: Words) -> Any:
+    return _hash(context.store.find(words[1])).get(words[2])
 
 
-@COMMANDS.read("HMGET key field ...", "2.0.0", "Returns the values of fields.")
-def do_hmget(node: Any, words: Words) -> list[Any]:
-    get = _hash(node.store.find(words[1])).get
+@COMMANDS.read("HMGET key field ...", "2.0.0", "Returns the values of fields.", fast=True)
+def do_hmget(context: Context, words: Words) -> list[Any]:
+    get = _hash(context.store.find(words[1])).get
     return [get(field) for field in words[2:]]
 
 
 @COMMANDS.read("HGETALL key", "2.0.0", "Returns all fields and values.")
-def do_hgetall(node: Any, words: Words) -> FlatMap:
-    return FlatMap(_hash(node.store.find(words[1])).items())
+def do_hgetall(context: Context, words: Words) -> FlatMap:
+    return FlatMap(_hash(context.store.find(words[1])).items())
 
 
 @COMMANDS.read("HKEYS key", "2.0.0", "Returns all fields of a hash.")
-def do_hkeys(node: Any, words: Words) -> list[Any]:
-    return list(_hash(node.store.find(words[1])))
+def do_hkeys(context: Context, words: Words) -> list[Any]:
+    return list(_hash(context.store.find(words[1])))
 
 
 @COMMANDS.read("HVALS key", "2.0.0", "Returns all values of a hash.")
-def do_hvals(node: Any, words: Words) -> list[Any]:
-    return list(_hash(node.store.find(words[1])).values())
+def do_hvals(context: Context, words: Words) -> list[Any]:
+    return list(_hash(context.store.find(words[1])).values())
 
 
-@COMMANDS.read("HLEN key", "2.0.0", "Counts the fields of a hash.", access="")
-def do_hlen(node: Any, words: Words) -> int:
-    return len(_hash(node.store.find(words[1])))
+@COMMANDS.read("HLEN key", "2.0.0", "Counts the fields of a hash.", access="", fast=True)
+def do_hlen(context: Context, words: Words) -> int:
+    return len(_hash(context.store.find(words[1])))
 
 
-@COMMANDS.read("HEXISTS key field", "2.0.0", "Tells whether a hash has a field.", access="")
-def do_hexists(node: Any, words: Words) -> int:
-    return 1 if words[2] in _hash(node.store.find(words[1])) else 0
+@COMMANDS.read(
+    "HEXISTS key field", "2.0.0", "Tells whether a hash has a field.", access="", fast=True
+)
+def do_hexists(context: Context, words: Words) -> int:
+    return 1 if words[2] in _hash(context.store.find(words[1])) else 0
 
 
-@COMMANDS.read("HSTRLEN key field", "3.2.0", "Counts the bytes of a field's value.", access="")
-def do_hstrlen(node: Any, words: Words) -> int:
-    value = _hash(node.store.find(words[1])).get(words[2])
+@COMMANDS.read(
+    "HSTRLEN key field", "3.2.0", "Counts the bytes of a field's value.", access="", fast=True
+)
+def do_hstrlen(context: Context, words: Words) -> int:
+    value = _hash(context.store.find(words[1])).get(words[2])
     return 0 if value is None else StringView(shown(value)).size
 
 
 @COMMANDS.write(
-    "HDEL key field ...", "2.0.0", "Removes fields of a hash.", idle=has_none(_hash), grows=False
-)
-def do_hdel(node: Any, words: Words) -> int:
-    store: Store = node.store
+    "HDEL key field ...", "2.0.0", "Removes fields of a hash.", idle=has_none(_hash), grows=False,
+    fast=True, key_flags="RW delete", repeatable=True, events=events.if_counted("hdel"),
+)  # fmt: skip
+def do_hdel(context: Context, words: Words) -> int:
+    store = context.store
     value = store.find_for_write(words[1])
     if value is None:
         return 0
@@ -166,33 +180,36 @@ def _number_at(store: Store, words: Words) -> Any:
 
 
 @COMMANDS.write(
-    "HINCRBY key field increment", "2.0.0", "Adds to an integer in a hash.", access="RW"
-)
-def do_hincrby(node: Any, words: Words) -> int:
+    "HINCRBY key field increment", "2.0.0", "Adds to an integer in a hash.", access="RW", fast=True,
+    repeatable=True, events=events.always("hincrby"),
+)  # fmt: skip
+def do_hincrby(context: Context, words: Words) -> int:
     amount = integer(words[3])
-    value = integer(_number_at(node.store, words), "hash value is not an integer") + amount
+    value = integer(_number_at(context.store, words), "hash value is not an integer") + amount
     if not is_int64(value):
         raise CommandError("increment or decrement would overflow")
-    _made(node.store, words[1])[words[2]] = str(value)
+    _made(context.store, words[1])[words[2]] = str(value)
     return value
 
 
 @COMMANDS.write(
-    "HINCRBYFLOAT key field increment", "2.6.0", "Adds to a number in a hash.", access="RW"
-)
-def do_hincrbyfloat(node: Any, words: Words) -> str:
+    "HINCRBYFLOAT key field increment", "2.6.0", "Adds to a number in a hash.", access="RW",
+    fast=True, argument_steps=500, repeatable=True, events=events.always("hincrbyfloat"),
+)  # fmt: skip
+def do_hincrbyfloat(context: Context, words: Words) -> str:
     amount = longdouble.parse(words[3], infinite="value is NaN or Infinity")
-    old = longdouble.parse(_number_at(node.store, words), "hash value is not a float")
+    old = longdouble.parse(_number_at(context.store, words), "hash value is not a float")
     value = longdouble.show(longdouble.rounded(old + amount))
-    _made(node.store, words[1])[words[2]] = value
+    _made(context.store, words[1])[words[2]] = value
     return value
 
 
 @COMMANDS.read(
-    "HSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over a hash.", pages=True
-)
-def do_hscan(node: Any, words: Words) -> list[Any]:
-    store: Store = node.store
+    "HSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over a hash.", pages=True,
+    complexity=ITERATION, price=costs.page,
+)  # fmt: skip
+def do_hscan(context: Context, words: Words) -> list[Any]:
+    store = context.store
     cursor = read_cursor(words[2])
     value = _hash(store.find(words[1]))
     if not value:
@@ -207,15 +224,18 @@ def do_hscan(node: Any, words: Words) -> list[Any]:
     return [str(after), reply]
 
 
-@COMMANDS.read("HRANDFIELD key [count] [WITHVALUES]", "6.2.0", "Returns random fields.")
-def do_hrandfield(node: Any, words: Words) -> Any:
+@COMMANDS.read(
+    "HRANDFIELD key [count] [WITHVALUES]", "6.2.0", "Returns random fields.",
+    price=costs.random_pick,
+)  # fmt: skip
+def do_hrandfield(context: Context, words: Words) -> Any:
     count = count_of(words[2]) if len(words) > 2 else 1
     if len(words) > 4 or (len(words) == 4 and option(words[3]) != "WITHVALUES"):
         raise syntax_error()
     if len(words) == 4 and abs(count) > INT64_MAX // 2:
         raise CommandError(OUT_OF_RANGE)
-    value = _hash(node.store.find(words[1]))
+    value = _hash(context.store.find(words[1]))
     if len(words) == 2:
-        return pick_key(node, value) if value else None
-    fields = pick_keys(node, value, count)
+        return pick_key(context, value) if value else None
+    fields = pick_keys(context, value, count)
     return Pairs((field, value[field]) for field in fields) if len(words) == 4 else fields

@@ -21,8 +21,9 @@ from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.limits import MIB
 from pyraft_fast.worker.commands.bits import bytes_of
 from pyraft_fast.worker.commands.strings import shown
-from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.data.store import Context
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import Commands
 from pyraft_fast.worker.words import Words, raw
 
 COMMANDS: Final = Commands("hyperloglog")
@@ -157,23 +158,21 @@ def _tau(x: float) -> float:
     return z / 3
 
 
-def _adds_nothing(node: Any, words: Words) -> Any:
+def _adds_nothing(context: Context, words: Words) -> Any:
     """Answer 0 without the log if no register would change."""
-    value = node.store.find(words[1])
+    value = context.store.find(words[1])
     if value is not None and _add(bytes_of(value), words[2:], may_be_sparse=True) is None:
         return 0
     return NotImplemented
 
 
 @COMMANDS.write(
-    "PFADD key [element ...]",
-    "2.8.9",
-    "Adds elements to a HyperLogLog.",
-    level=2,
-    idle=_adds_nothing,
-)
-def do_pfadd(node: Any, words: Words) -> int:
-    store: Store = node.store
+    "PFADD key [element ...]", "2.8.9", "Adds elements to a HyperLogLog.", level=2,
+    idle=_adds_nothing, fast=True, key_flags="RW insert", argument_steps=300, repeatable=True,
+    events=events.if_counted("pfadd"),
+)  # fmt: skip
+def do_pfadd(context: Context, words: Words) -> int:
+    store = context.store
     old = store.find_for_write(words[1])
     may_be_sparse = store.level >= _SPARSE_LEVEL
     changed = _add(_EMPTY if old is None else bytes_of(old), words[2:], may_be_sparse)
@@ -183,21 +182,20 @@ def do_pfadd(node: Any, words: Words) -> int:
     return 1
 
 
-@COMMANDS.read("PFCOUNT key ...", "2.8.9", "Estimates how many elements were added.")
-def do_pfcount(node: Any, words: Words) -> int:
-    found = [node.store.find(key) for key in dict.fromkeys(words[1:])]
+@COMMANDS.read(
+    "PFCOUNT key ...", "2.8.9", "Estimates how many elements were added.", argument_steps=20_000
+)
+def do_pfcount(context: Context, words: Words) -> int:
+    found = [context.store.find(key) for key in dict.fromkeys(words[1:])]
     return _estimate(_union(bytes_of(value) for value in found if value is not None))
 
 
 @COMMANDS.write(
-    "PFMERGE destination [source] ...",
-    "2.8.9",
-    "Merges HyperLogLogs into the first.",
-    level=2,
-    access="RW R",
-)
-def do_pfmerge(node: Any, words: Words) -> bool:
-    store: Store = node.store
+    "PFMERGE destination [source] ...", "2.8.9", "Merges HyperLogLogs into the first.", level=2,
+    access="RW R", key_flags="RW insert", argument_steps=20_000, events=events.always("pfadd"),
+)  # fmt: skip
+def do_pfmerge(context: Context, words: Words) -> bool:
+    store = context.store
     found = [store.find_for_write(key) for key in dict.fromkeys(words[1:])]
     values = [value for value in found if value is not None]
     registers = _union(map(bytes_of, values))

@@ -11,9 +11,11 @@ from pyraft_fast.worker.commands.picks import pick_key
 from pyraft_fast.worker.commands.strings import find_string
 from pyraft_fast.worker.data.codes import clone
 from pyraft_fast.worker.data.databases import LEVEL
-from pyraft_fast.worker.data.store import Key, Store
+from pyraft_fast.worker.data.store import Context, Key, Store
 from pyraft_fast.worker.idle import no_keys
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.lua import costs
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import ALL_KEYS, ITERATION, LINEAR, Commands, not_in_groups, sub
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, Stream, TreeNode
 from pyraft_fast.worker.words import (
     Words,
@@ -53,70 +55,88 @@ def _name_of(kind: type | None) -> str:
     return kind.__name__
 
 
-@COMMANDS.write("UNLINK key ...", "4.0.0", "Removes keys.", grows=False)
-@COMMANDS.write("DEL key ...", "1.0.0", "Removes keys.", idle=no_keys, grows=False)
-def do_del(node: Any, words: Words) -> int:
-    delete = node.store.delete
+@COMMANDS.write(
+    "UNLINK key ...", "4.0.0", "Removes keys.", idle=no_keys, grows=False, fast=True,
+    key_flags="RM delete", is_use=False, events=events.deleted,
+)  # fmt: skip
+@COMMANDS.write(
+    "DEL key ...", "1.0.0", "Removes keys.", idle=no_keys, grows=False, key_flags="RM delete",
+    is_use=False, events=events.deleted,
+)  # fmt: skip
+def do_del(context: Context, words: Words) -> int:
+    delete = context.store.delete
     if len(words) == 2:
         return 1 if delete(words[1]) else 0
     return sum(delete(key) for key in words[1:])
 
 
-@COMMANDS.read("TOUCH key ...", "3.2.1", "Counts the keys that exist.", access="")
-@COMMANDS.read("EXISTS key ...", "1.0.0", "Counts the keys that exist.", access="")
-def do_exists(node: Any, words: Words) -> int:
-    store: Store = node.store
+@COMMANDS.read("TOUCH key ...", "3.2.1", "Counts the keys that exist.", access="", fast=True)
+@COMMANDS.read(
+    "EXISTS key ...", "1.0.0", "Counts the keys that exist.", access="", fast=True, is_use=False
+)
+def do_exists(context: Context, words: Words) -> int:
+    store = context.store
     return sum(store.has(key) for key in words[1:])
 
 
-@COMMANDS.read("TYPE key", "1.0.0", "Returns the type of a key.", access="")
-def do_type(node: Any, words: Words) -> Status:
-    store: Store = node.store
+@COMMANDS.read(
+    "TYPE key", "1.0.0", "Returns the type of a key.", access="", fast=True, is_use=False
+)
+def do_type(context: Context, words: Words) -> Status:
+    store = context.store
     return Status(_name_of(store.kind(words[1])))
 
 
-@COMMANDS.read("KEYS pattern", "1.0.0", "Returns the keys that match a pattern.")
-def do_keys(node: Any, words: Words) -> list[str]:
-    keys = node.store.live_keys()
+@COMMANDS.read(
+    "KEYS pattern", "1.0.0", "Returns the keys that match a pattern.",
+    acl="keyspace read dangerous", complexity=ALL_KEYS, price=costs.keyspace, keyspace="list",
+)  # fmt: skip
+def do_keys(context: Context, words: Words) -> list[str]:
+    keys = context.store.live_keys()
     if words[1] == "*":
-        return keys  # type: ignore[no-any-return]
+        return keys
     matches = glob(words[1])
     return [key for key in keys if matches(key)]
 
 
-@COMMANDS.read("DBSIZE", "1.0.0", "Counts the keys.", group="server")
-def do_dbsize(node: Any, words: Words) -> int:
+@COMMANDS.read(
+    "DBSIZE", "1.0.0", "Counts the keys.", group="server", fast=True, acl="keyspace read",
+    keyspace="count",
+)  # fmt: skip
+def do_dbsize(context: Context, words: Words) -> int:
     alone(words)
-    return int(node.store.live_count())
+    return int(context.store.live_count())
 
 
-@COMMANDS.read("RANDOMKEY", "1.0.0", "Returns a random key.")
-def do_randomkey(node: Any, words: Words) -> Any:
+@COMMANDS.read(
+    "RANDOMKEY", "1.0.0", "Returns a random key.", price=costs.random_pick, keyspace="sample"
+)
+def do_randomkey(context: Context, words: Words) -> Any:
     alone(words)
-    store: Store = node.store
+    store = context.store
     for _ in range(_TRIES if store.data else 0):
-        key = pick_key(node, store.data)
+        key = pick_key(context, store.data)
         if store.check_ttl(key):
             return key
     keys = store.live_keys()  # the database is empty, or nearly all keys have expired
-    return keys[int(node.random.random() * len(keys))] if keys else None
+    return keys[int(context.random.random() * len(keys))] if keys else None
 
 
-@COMMANDS.write("RENAME key newkey", "1.0.0", "Renames a key.", grows=False, access="RW W")
-def do_rename(node: Any, words: Words) -> bool:
-    _rename(node.store, words[1], words[2], replace=True)
+@COMMANDS.write(
+    "RENAME key newkey", "1.0.0", "Renames a key.", grows=False, access="RW W",
+    key_flags="RW delete, OW update", events=events.renamed,
+)  # fmt: skip
+def do_rename(context: Context, words: Words) -> bool:
+    _rename(context.store, words[1], words[2], replace=True)
     return True
 
 
 @COMMANDS.write(
-    "RENAMENX key newkey",
-    "1.0.0",
-    "Renames a key if the new name is unused.",
-    grows=False,
-    access="RW W",
-)
-def do_renamenx(node: Any, words: Words) -> int:
-    return 1 if _rename(node.store, words[1], words[2], replace=False) else 0
+    "RENAMENX key newkey", "1.0.0", "Renames a key if the new name is unused.", grows=False,
+    access="RW W", fast=True, key_flags="RW delete, OW insert", events=events.renamed,
+)  # fmt: skip
+def do_renamenx(context: Context, words: Words) -> int:
+    return 1 if _rename(context.store, words[1], words[2], replace=False) else 0
 
 
 def _rename(store: Store, old: Key, new: Key, replace: bool) -> bool:
@@ -136,10 +156,11 @@ def _rename(store: Store, old: Key, new: Key, replace: bool) -> bool:
 
 
 @COMMANDS.write(
-    "COPY source destination [DB index] [REPLACE]", "6.2.0", "Copies a key.", access="R W"
-)
-def do_copy(node: Any, words: Words) -> int:
-    store: Store = node.store
+    "COPY source destination [DB index] [REPLACE]", "6.2.0", "Copies a key.", access="R W",
+    key_flags="OW update", complexity=LINEAR, price=costs.all_elements(4), events=events.copied,
+)  # fmt: skip
+def do_copy(context: Context, words: Words) -> int:
+    store = context.store
     number, replace, at = store.number, False, 3
     while at < len(words):
         word = option(words[at])
@@ -182,15 +203,11 @@ def _give(
 
 
 @COMMANDS.write(
-    "MOVE key db",
-    "1.0.0",
-    "Moves a key to another database.",
-    level=LEVEL,
-    grows=False,
-    access="RW",
-)
-def do_move(node: Any, words: Words) -> int:
-    store: Store = node.store
+    "MOVE key db", "1.0.0", "Moves a key to another database.", level=LEVEL, grows=False,
+    access="RW", fast=True, events=events.moved_key,
+)  # fmt: skip
+def do_move(context: Context, words: Words) -> int:
+    store = context.store
     number = store.databases.find(words[2])
     if number == store.number:
         raise _same()
@@ -209,15 +226,12 @@ def do_move(node: Any, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "SWAPDB index1 index2",
-    "4.0.0",
-    "Exchanges two databases.",
-    group="server",
-    level=LEVEL,
-    grows=False,
-)
-def do_swapdb(node: Any, words: Words) -> bool:
-    databases = node.store.databases
+    "SWAPDB index1 index2", "4.0.0", "Exchanges two databases.", group="server", level=LEVEL,
+    grows=False, fast=True, acl="keyspace write dangerous", group_refusal=not_in_groups,
+    keyspace="swap",
+)  # fmt: skip
+def do_swapdb(context: Context, words: Words) -> bool:
+    databases = context.store.databases
     one = databases.find(words[1], invalid="invalid first DB index")
     other = databases.find(words[2], invalid="invalid second DB index")
     if one != other:
@@ -230,34 +244,32 @@ def _check_flush(words: Words) -> None:
         raise syntax_error()
 
 
-@COMMANDS.write("FLUSHDB [ASYNC|SYNC]", "1.0.0", "Removes every key.", group="server", grows=False)
-def do_flushdb(node: Any, words: Words) -> bool:
+@COMMANDS.write(
+    "FLUSHDB [ASYNC|SYNC]", "1.0.0", "Removes every key.", group="server", grows=False,
+    acl="keyspace write dangerous", complexity=ALL_KEYS, keyspace="flush",
+)  # fmt: skip
+def do_flushdb(context: Context, words: Words) -> bool:
     _check_flush(words)
-    node.store.flush()
+    context.store.flush()
     return True
 
 
 @COMMANDS.write(
-    "FLUSHALL [ASYNC|SYNC]",
-    "1.0.0",
-    "Removes every key of all databases.",
-    group="server",
-    grows=False,
-)
-def do_flushall(node: Any, words: Words) -> bool:
+    "FLUSHALL [ASYNC|SYNC]", "1.0.0", "Removes every key of all databases.", group="server",
+    grows=False, acl="keyspace write dangerous", complexity=ALL_KEYS, keyspace="flush",
+)  # fmt: skip
+def do_flushall(context: Context, words: Words) -> bool:
     _check_flush(words)
-    node.store.databases.flush()
+    context.store.databases.flush()
     return True
 
 
 @COMMANDS.read(
-    "SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]",
-    "2.8.0",
-    "Iterates over keys.",
-    pages=True,
-)
-def do_scan(node: Any, words: Words) -> list[Any]:
-    store: Store = node.store
+    "SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]", "2.8.0", "Iterates over keys.",
+    pages=True, complexity=ITERATION, price=costs.page, keyspace="page",
+)  # fmt: skip
+def do_scan(context: Context, words: Words) -> list[Any]:
+    store = context.store
     cursor = read_cursor(words[1])
     pattern, count, kind = read_scan(words, 2, types=True)
     after, keys = store.scans.keys(cursor, count)
@@ -270,10 +282,20 @@ def do_scan(node: Any, words: Words) -> list[Any]:
     return [str(after), found]
 
 
+OBJECT: Final = (
+    sub("ENCODING key", "Returns the encoding that Redis would use."),
+    sub("FREQ key", "Returns how often a key is used."),
+    sub("IDLETIME key", "Returns the seconds since a key was used."),
+    sub("REFCOUNT key", "Returns 1."),
+    sub("HELP", "Lists the subcommands.", acl="keyspace"),
+)  # fmt: skip
+
+
 @COMMANDS.read(
-    "OBJECT <ENCODING|FREQ|IDLETIME|REFCOUNT|HELP> [key]", "2.2.3", "Inspects a key.", access=""
-)
-def do_object(node: Any, words: Words) -> Any:
+    "OBJECT <ENCODING|FREQ|IDLETIME|REFCOUNT|HELP> [key]", "2.2.3", "Inspects a key.", access="",
+    acl="", is_use=False, subcommands=OBJECT,
+)  # fmt: skip
+def do_object(context: Context, words: Words) -> Any:
     name = option(words[1])
     if name == "HELP" and len(words) == 2:
         return [Status("OBJECT ENCODING|FREQ|IDLETIME|REFCOUNT <key>")]
@@ -281,9 +303,9 @@ def do_object(node: Any, words: Words) -> Any:
         raise subcommand_error("object", words[1])
     if len(words) != 3 or name == "HELP":
         raise arity_error(f"object|{name.lower()}")
-    if not node.store.has(words[2]):
+    if not context.store.has(words[2]):
         return None
-    changes = node.store.changes
+    changes = context.store.changes
     if name == "IDLETIME":
         return changes.idle_seconds(words[2])
     if name == "FREQ":
@@ -296,7 +318,7 @@ def do_object(node: Any, words: Words) -> Any:
             "time to adjust."
         )
     if name == "ENCODING":
-        return _encoding(node.store, words[2])
+        return _encoding(context.store, words[2])
     return 1  # REFCOUNT
 
 

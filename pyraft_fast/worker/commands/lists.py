@@ -13,9 +13,12 @@ from typing import Any, Final
 from pyraft_fast._elements import places_of
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY
-from pyraft_fast.worker.data.store import Key, Store
+from pyraft_fast.worker import effects
+from pyraft_fast.worker.data.store import Context, Key, Store
 from pyraft_fast.worker.idle import missing, nothing
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.lua import costs
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import LINEAR, Commands
 from pyraft_fast.worker.types import LongList, RedisList
 from pyraft_fast.worker.types.longlists import LONG_MIN
 from pyraft_fast.worker.weights import of_first, of_last, of_moved
@@ -61,9 +64,12 @@ def _last(value: RedisList) -> Any:
     return _pop(value) if type(value) is RedisList else value.pop()
 
 
-@COMMANDS.write("LPUSH key element ...", "1.0.0", "Prepends elements to a list.")
-def do_lpush(node: Any, words: Words) -> int:
-    store: Store = node.store
+@COMMANDS.write(
+    "LPUSH key element ...", "1.0.0", "Prepends elements to a list.", fast=True,
+    key_flags="RW insert", repeatable=True, events=events.always("lpush"),
+)  # fmt: skip
+def do_lpush(context: Context, words: Words) -> int:
+    store = context.store
     key = words[1]
     value = store.lend(key)
     if type(value) not in (RedisList, LongList) or key in store.deadlines:
@@ -80,9 +86,12 @@ def do_lpush(node: Any, words: Words) -> int:
     return size
 
 
-@COMMANDS.write("RPUSH key element ...", "1.0.0", "Appends elements to a list.")
-def do_rpush(node: Any, words: Words) -> int:
-    store: Store = node.store
+@COMMANDS.write(
+    "RPUSH key element ...", "1.0.0", "Appends elements to a list.", fast=True,
+    key_flags="RW insert", repeatable=True, events=events.always("rpush"),
+)  # fmt: skip
+def do_rpush(context: Context, words: Words) -> int:
+    store = context.store
     key = words[1]
     value = store.lend(key)
     if type(value) is LongList and len(words) == 3 and key not in store.deadlines:
@@ -101,28 +110,29 @@ def do_rpush(node: Any, words: Words) -> int:
     return size
 
 
-@COMMANDS.write("LPUSHX key element ...", "2.2.0", "Prepends to a list if it exists.")
-def do_lpushx(node: Any, words: Words) -> int:
-    return 0 if _quick(node.store, words[1]) is None else do_lpush(node, words)
-
-
-@COMMANDS.write("RPUSHX key element ...", "2.2.0", "Appends to a list if it exists.")
-def do_rpushx(node: Any, words: Words) -> int:
-    return 0 if _quick(node.store, words[1]) is None else do_rpush(node, words)
+@COMMANDS.write(
+    "LPUSHX key element ...", "2.2.0", "Prepends to a list if it exists.", fast=True,
+    key_flags="RW insert", repeatable=True, events=events.if_counted("lpush"),
+)  # fmt: skip
+def do_lpushx(context: Context, words: Words) -> int:
+    return 0 if _quick(context.store, words[1]) is None else do_lpush(context, words)
 
 
 @COMMANDS.write(
-    "LPOP key [count]",
-    "1.0.0",
-    "Removes elements from the front.",
-    most=2,
-    idle=missing(nothing),
-    weigh=of_first,
-    grows=False,
-    access="RW",
-)
-def do_lpop(node: Any, words: Words) -> Any:
-    store: Store = node.store
+    "RPUSHX key element ...", "2.2.0", "Appends to a list if it exists.", fast=True,
+    key_flags="RW insert", repeatable=True, events=events.if_counted("rpush"),
+)  # fmt: skip
+def do_rpushx(context: Context, words: Words) -> int:
+    return 0 if _quick(context.store, words[1]) is None else do_rpush(context, words)
+
+
+@COMMANDS.write(
+    "LPOP key [count]", "1.0.0", "Removes elements from the front.", most=2, idle=missing(nothing),
+    weigh=of_first, grows=False, access="RW", fast=True, key_flags="RW delete", repeatable=True,
+    events=events.if_returned("lpop"),
+)  # fmt: skip
+def do_lpop(context: Context, words: Words) -> Any:
+    store = context.store
     key = words[1]
     if len(words) > 2:
         return _pop_many(store, words, left=True)
@@ -136,17 +146,12 @@ def do_lpop(node: Any, words: Words) -> Any:
 
 
 @COMMANDS.write(
-    "RPOP key [count]",
-    "1.0.0",
-    "Removes elements from the end.",
-    most=2,
-    idle=missing(nothing),
-    weigh=of_last,
-    grows=False,
-    access="RW",
-)
-def do_rpop(node: Any, words: Words) -> Any:
-    store: Store = node.store
+    "RPOP key [count]", "1.0.0", "Removes elements from the end.", most=2, idle=missing(nothing),
+    weigh=of_last, grows=False, access="RW", fast=True, key_flags="RW delete", repeatable=True,
+    events=events.if_returned("rpop"),
+)  # fmt: skip
+def do_rpop(context: Context, words: Words) -> Any:
+    store = context.store
     key = words[1]
     if len(words) > 2:
         return _pop_many(store, words, left=False)
@@ -186,9 +191,9 @@ def clip(start: int, end: int, size: int) -> tuple[int, int]:
 
 
 @COMMANDS.read("LRANGE key start stop", "1.0.0", "Returns a range of a list.")
-def do_lrange(node: Any, words: Words) -> list[Any]:
+def do_lrange(context: Context, words: Words) -> list[Any]:
     start, end = integer(words[2]), integer(words[3])
-    value = node.store.find(words[1])
+    value = context.store.find(words[1])
     if value is None:
         return []
     start, stop = clip(start, end, len(_list(value)))
@@ -197,9 +202,9 @@ def do_lrange(node: Any, words: Words) -> list[Any]:
     return value[start:stop] if type(value) is list else value.between(start, stop)
 
 
-@COMMANDS.read("LINDEX key index", "1.0.0", "Returns an element by its index.")
-def do_lindex(node: Any, words: Words) -> Any:
-    value = _list(node.store.find(words[1]))
+@COMMANDS.read("LINDEX key index", "1.0.0", "Returns an element by its index.", complexity=LINEAR)
+def do_lindex(context: Context, words: Words) -> Any:
+    value = _list(context.store.find(words[1]))
     if value is None:
         return None
     index = integer(words[2])
@@ -208,15 +213,18 @@ def do_lindex(node: Any, words: Words) -> Any:
     return value[index]
 
 
-@COMMANDS.read("LLEN key", "1.0.0", "Counts the elements of a list.", access="")
-def do_llen(node: Any, words: Words) -> int:
-    value = _list(node.store.find(words[1]))
+@COMMANDS.read("LLEN key", "1.0.0", "Counts the elements of a list.", access="", fast=True)
+def do_llen(context: Context, words: Words) -> int:
+    value = _list(context.store.find(words[1]))
     return 0 if value is None else len(value)
 
 
-@COMMANDS.write("LSET key index element", "1.0.0", "Sets an element by its index.")
-def do_lset(node: Any, words: Words) -> bool:
-    value = _list(node.store.find_for_write(words[1]))
+@COMMANDS.write(
+    "LSET key index element", "1.0.0", "Sets an element by its index.", complexity=LINEAR,
+    repeatable=True, events=events.always("lset"),
+)  # fmt: skip
+def do_lset(context: Context, words: Words) -> bool:
+    value = _list(context.store.find_for_write(words[1]))
     if value is None:
         raise CommandError("no such key")
     index = integer(words[2])
@@ -232,9 +240,13 @@ def _places(value: Any, wanted: Any, most: int, looked: int, backwards: bool) ->
     return places_of(value, wanted, most, looked, backwards)
 
 
-@COMMANDS.write("LREM key count element", "1.0.0", "Removes matching elements.", grows=False)
-def do_lrem(node: Any, words: Words) -> int:
-    store, key, element = node.store, words[1], words[3]
+@COMMANDS.write(
+    "LREM key count element", "1.0.0", "Removes matching elements.", grows=False,
+    key_flags="RW delete", complexity=LINEAR, price=costs.search, repeatable=True,
+    events=events.if_counted("lrem"),
+)  # fmt: skip
+def do_lrem(context: Context, words: Words) -> int:
+    store, key, element = context.store, words[1], words[3]
     count = integer(words[2])
     value = _list(store.find_for_write(key))
     if value is None:
@@ -260,9 +272,12 @@ def _replace(store: Store, key: Key, value: Any, items: list[Any]) -> None:
         store.delete(key)
 
 
-@COMMANDS.write("LTRIM key start stop", "1.0.0", "Keeps a range of a list.", grows=False)
-def do_ltrim(node: Any, words: Words) -> bool:
-    store: Store = node.store
+@COMMANDS.write(
+    "LTRIM key start stop", "1.0.0", "Keeps a range of a list.", grows=False, key_flags="RW delete",
+    repeatable=True, events=events.always("ltrim"),
+)  # fmt: skip
+def do_ltrim(context: Context, words: Words) -> bool:
+    store = context.store
     key = words[1]
     start, end = integer(words[2]), integer(words[3])
     value = _quick(store, key)
@@ -284,12 +299,16 @@ def do_ltrim(node: Any, words: Words) -> bool:
     return True
 
 
-@COMMANDS.write("LINSERT key <BEFORE|AFTER> pivot element", "2.2.0", "Inserts beside an element.")
-def do_linsert(node: Any, words: Words) -> int:
+@COMMANDS.write(
+    "LINSERT key <BEFORE|AFTER> pivot element", "2.2.0", "Inserts beside an element.",
+    key_flags="RW insert", complexity=LINEAR, price=costs.search, repeatable=True,
+    events=events.if_counted("linsert"),
+)  # fmt: skip
+def do_linsert(context: Context, words: Words) -> int:
     where = option(words[2])
     if where not in ("BEFORE", "AFTER"):
         raise syntax_error()
-    value = _list(node.store.find_for_write(words[1]))
+    value = _list(context.store.find_for_write(words[1]))
     if value is None:
         return 0
     for place in _places(value, words[3], 1, len(value), False):
@@ -299,28 +318,24 @@ def do_linsert(node: Any, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "LMOVE source destination <LEFT|RIGHT> <LEFT|RIGHT>",
-    "6.2.0",
-    "Moves an element.",
-    weigh=of_moved,
-    access="RW W",
-)
-def do_lmove(node: Any, words: Words) -> Any:
+    "LMOVE source destination <LEFT|RIGHT> <LEFT|RIGHT>", "6.2.0", "Moves an element.",
+    weigh=of_moved, access="RW W", key_flags="RW delete, RW insert", effects=effects.moved_element,
+    events=events.moved_element,
+)  # fmt: skip
+def do_lmove(context: Context, words: Words) -> Any:
     ends = option(words[3]), option(words[4])
     if not set(ends) <= {"LEFT", "RIGHT"}:
         raise syntax_error()
-    return _move(node.store, words[1], words[2], ends[0] == "LEFT", ends[1] == "LEFT")
+    return _move(context.store, words[1], words[2], ends[0] == "LEFT", ends[1] == "LEFT")
 
 
 @COMMANDS.write(
-    "RPOPLPUSH source destination",
-    "1.2.0",
-    "Moves the last element to the front of another list.",
-    weigh=of_moved,
-    access="RW W",
-)
-def do_rpoplpush(node: Any, words: Words) -> Any:
-    return _move(node.store, words[1], words[2], from_left=False, to_left=True)
+    "RPOPLPUSH source destination", "1.2.0", "Moves the last element to the front of another list.",
+    weigh=of_moved, access="RW W", key_flags="RW delete, RW insert", effects=effects.moved_element,
+    events=events.moved_element,
+)  # fmt: skip
+def do_rpoplpush(context: Context, words: Words) -> Any:
+    return _move(context.store, words[1], words[2], from_left=False, to_left=True)
 
 
 def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool) -> Any:
@@ -341,11 +356,12 @@ def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool
 
 
 @COMMANDS.read(
-    "LPOS key element [RANK rank] [COUNT count] [MAXLEN len]", "6.0.6", "Finds an element."
-)
-def do_lpos(node: Any, words: Words) -> Any:
+    "LPOS key element [RANK rank] [COUNT count] [MAXLEN len]", "6.0.6", "Finds an element.",
+    complexity=LINEAR, price=costs.search,
+)  # fmt: skip
+def do_lpos(context: Context, words: Words) -> Any:
     rank, count, most = _lpos_options(words)
-    value = _list(node.store.find(words[1]))
+    value = _list(context.store.find(words[1]))
     if value is None:
         return None if count is None else []
     size, skipped = len(value), abs(rank) - 1

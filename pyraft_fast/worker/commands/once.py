@@ -40,7 +40,8 @@ from pyraft_fast.limits import ANSWER_BYTES_MAX, ANSWERS_BYTES_MAX, MIB, SESSION
 from pyraft_fast.protocol.failures import Failure, details_of
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.worker.data.agreement import MACHINES_LEVEL, unpinned
-from pyraft_fast.worker.records import OURS, WRITE, Commands
+from pyraft_fast.worker.data.store import Context
+from pyraft_fast.worker.spec import INDIRECT, SPECS, WRITE, Commands
 from pyraft_fast.worker.upgrading import early_pin
 from pyraft_fast.worker.waiting import Wait
 from pyraft_fast.worker.words import Words, arity_error, integer, positive
@@ -81,7 +82,7 @@ class Once:
         self._agreement: Any = None  # the agreement for which `_known` is valid
         store.changes.on_expired[SESSIONS] = self._expired
 
-    def run(self, node: Any, words: Words) -> Any:
+    def run(self, context: Context, words: Words) -> Any:
         """Apply a logged write, or return its stored answer. Raises RaftException."""
         name, number, until_ms = str(words[1]), positive(words[2]), integer(words[3])
         answer = self.find(name, number, until_ms)
@@ -100,7 +101,7 @@ class Once:
                 f"there are {SESSIONS_MAX:,} sessions of clients, which is the most: clients that "
                 "are closed in order end theirs, all others end after an hour"
             )
-        value = self._execute(node, words[CARRIED:])
+        value = self._execute(context, words[CARRIED:])
         if isinstance(value, Wait):
             return again(value, words, now_ms)
         if isinstance(value, SURELY_NOT):
@@ -109,7 +110,7 @@ class Once:
             self._databases.change(SESSIONS, NAME, partial(_note, name, number, until_ms))
         else:
             _note(name, number, until_ms, sessions)
-        node.store.notes.touch((NAME, name))  # a retry may be blocked on another node
+        context.store.notes.touch((NAME, name))  # a retry may be blocked on another node
         encoded = _encoded(value)
         self._keep(name, encoded)
         if not isinstance(value, RaftException):
@@ -163,7 +164,7 @@ class Once:
         name = unpinned(str(word).lower())
         if agreement.level < MACHINES_LEVEL and name != str(word).lower():
             raise early_pin(agreement, str(word).lower())
-        ours = OURS.get(name)
+        ours = SPECS.get(name)
         if name in agreement.commands:  # of the program
             limits = 0, sys.maxsize
         elif ours is None or ours.kind != WRITE or name in (NAME, END):
@@ -247,35 +248,37 @@ def not_carried(name: str) -> RaftException:
     return CommandError(f"RAFT.ONCE carries writes alone, and '{name}' is none: send it by itself")
 
 
-def _check_level(node: Any) -> None:
+def _check_level(context: Context) -> None:
     """Raise TryAgain until the log says that all nodes support these commands."""
-    if node.store.level < LEVEL:
+    if context.store.level < LEVEL:
         raise TryAgain("RAFT.ONCE came into the log before all nodes knew it; try again")
 
 
 @COMMANDS.write(
-    "RAFT.ONCE session number until command [argument ...]",
-    "0.1.0",
-    "Runs a write once, however often it comes.",
-    level=LEVEL,
-    grows=False,
-)
-def do_once(node: Any, words: Words) -> Any:
+    "RAFT.ONCE session number until command [argument ...]", "0.1.0",
+    "Runs a write once, however often it comes.", level=LEVEL, grows=False, fast=True,
+    acl="connection", complexity=INDIRECT,
+)  # fmt: skip
+def do_once(context: Context, words: Words) -> Any:
     """`until` is in milliseconds on RAFT.CLOCK. The answer is encoded in RESP3."""
-    _check_level(node)
-    return node.store.databases.once.run(node, words)
+    _check_level(context)
+    return context.store.databases.once.run(context, words)
 
 
 @COMMANDS.write(
-    "RAFT.END until session ...", "0.1.0", "Ends sessions of RAFT.ONCE.", level=LEVEL, grows=False
-)
-def do_end(node: Any, words: Words) -> Status:
-    _check_level(node)
-    node.store.databases.once.end(integer(words[1]), [str(word) for word in words[2:]])
+    "RAFT.END until session ...", "0.1.0", "Ends sessions of RAFT.ONCE.", level=LEVEL, grows=False,
+    fast=True, acl="connection",
+)  # fmt: skip
+def do_end(context: Context, words: Words) -> Status:
+    _check_level(context)
+    context.store.databases.once.end(integer(words[1]), [str(word) for word in words[2:]])
     return Status("OK")
 
 
-@COMMANDS.read("RAFT.CLOCK", "0.1.0", "The clock by which RAFT.ONCE judges what comes too late.")
-def do_clock(node: Any, words: Words) -> int:
-    now_ms: int = node.store.now_ms
+@COMMANDS.read(
+    "RAFT.CLOCK", "0.1.0", "The clock by which RAFT.ONCE judges what comes too late.", fast=True,
+    acl="connection",
+)  # fmt: skip
+def do_clock(context: Context, words: Words) -> int:
+    now_ms: int = context.store.now_ms
     return now_ms

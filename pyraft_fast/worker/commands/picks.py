@@ -11,15 +11,16 @@ from typing import Any
 from pyraft_fast._elements import draw_keys, keys_at
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import ARGC_MAX
+from pyraft_fast.worker.data.store import Context
 from pyraft_fast.worker.words import OUT_OF_RANGE
 
 
-def pick_places(node: Any, size: int, count: int) -> list[int]:
+def pick_places(context: Context, size: int, count: int) -> list[int]:
     """Draw `count` random positions among `size` elements.
 
     A positive `count` gives at most that many distinct positions. A negative one allows repeats.
     """
-    random = node.random.random
+    random = context.random.random
     if not size:
         return []
     if count < 0:
@@ -37,19 +38,19 @@ def pick_places(node: Any, size: int, count: int) -> list[int]:
     return found
 
 
-def pick_keys(node: Any, elements: dict[Any, Any], count: int) -> list[Any]:
+def pick_keys(context: Context, elements: dict[Any, Any], count: int) -> list[Any]:
     """Random keys of a dict; `count` is as for `pick_places`.
 
     Finding a key by its rank takes a pass over the dict once a key has been deleted. A read that
     runs on this node alone does not have to match the others, so it skips that pass.
     """
-    if abs(count) <= ARGC_MAX and not node.store.watches.counts():
-        drawn = draw_keys(elements, abs(count), count < 0, node.random.random)
+    if abs(count) <= ARGC_MAX and not context.store.watches.counts():
+        drawn = draw_keys(elements, abs(count), count < 0, context.random.random)
         if drawn is not None:
             return drawn
-    return keys_at(elements, pick_places(node, len(elements), count))
+    return keys_at(elements, pick_places(context, len(elements), count))
 
 
-def pick_key(node: Any, elements: dict[Any, Any]) -> Any:
+def pick_key(context: Context, elements: dict[Any, Any]) -> Any:
     """One random key of a dict that is not empty."""
-    return pick_keys(node, elements, -1)[0]
+    return pick_keys(context, elements, -1)[0]

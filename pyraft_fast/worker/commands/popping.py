@@ -11,9 +11,11 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY
+from pyraft_fast.worker import effects
 from pyraft_fast.worker.commands import lists
-from pyraft_fast.worker.data.store import Key, Store
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.data.store import Context, Key, Store
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import Commands
 from pyraft_fast.worker.types import RedisList, SortedSet
 from pyraft_fast.worker.waiting import Wait, elements, taking, timeout_of
 from pyraft_fast.worker.words import Handler, Words, integer, option, syntax_error
@@ -101,10 +103,10 @@ _RULES: Final = {
 def _wait_if_empty(kind: tuple[type, ...], keys_of: Callable[[Words], Words]) -> Handler:
     """Build an `idle` handler, which blocks without a log entry if none of the keys exists."""
 
-    def answer(node: Any, words: Words) -> Any:
+    def answer(context: Context, words: Words) -> Any:
         keys = keys_of(words)
         seconds = timeout_of(words[1 if _has_count(words) else -1])
-        if any(node.store.find(key) is not None for key in keys):
+        if any(context.store.find(key) is not None for key in keys):
             return NotImplemented
         return _waiting(kind, keys, seconds)
 
@@ -128,80 +130,63 @@ def _push_back(words: Words, answer: Any) -> list[list[Any]]:
     return [[push, answer[0], answer[1]]]
 
 
-def _pop_or_wait(node: Any, words: Words, kind: tuple[type, ...], pop: Pop) -> Any:
+def _pop_or_wait(context: Context, words: Words, kind: tuple[type, ...], pop: Pop) -> Any:
     seconds = timeout_of(words[-1])
-    found = _pop_first(node.store, words[1:-1], kind, pop, 1)
+    found = _pop_first(context.store, words[1:-1], kind, pop, 1)
     return _waiting(kind, words[1:-1], seconds) if found is None else found
 
 
 @COMMANDS.write(
-    "BLPOP key ... timeout",
-    "2.0.0",
-    "Removes the first element of a list, or waits for one.",
-    level=2,
-    idle=_wait_if_empty(LISTS, _keys_before_timeout),
-    give_back=_push_back,
-    grows=False,
-    access="RW",
-)
-def do_blpop(node: Any, words: Words) -> Any:
-    found = _pop_or_wait(node, words, LISTS, _from_left)
+    "BLPOP key ... timeout", "2.0.0", "Removes the first element of a list, or waits for one.",
+    level=2, idle=_wait_if_empty(LISTS, _keys_before_timeout), give_back=_push_back, grows=False,
+    access="RW", key_flags="RW delete", effects=effects.popped_first, events=events.popped("lpop"),
+)  # fmt: skip
+def do_blpop(context: Context, words: Words) -> Any:
+    found = _pop_or_wait(context, words, LISTS, _from_left)
     return found if isinstance(found, Wait) else [found[0], *found[1]]
 
 
 @COMMANDS.write(
-    "BRPOP key ... timeout",
-    "2.0.0",
-    "Removes the last element of a list, or waits for one.",
-    level=2,
-    idle=_wait_if_empty(LISTS, _keys_before_timeout),
-    give_back=_push_back,
-    grows=False,
-    access="RW",
-)
-def do_brpop(node: Any, words: Words) -> Any:
-    found = _pop_or_wait(node, words, LISTS, _from_right)
+    "BRPOP key ... timeout", "2.0.0", "Removes the last element of a list, or waits for one.",
+    level=2, idle=_wait_if_empty(LISTS, _keys_before_timeout), give_back=_push_back, grows=False,
+    access="RW", key_flags="RW delete", effects=effects.popped_first, events=events.popped("rpop"),
+)  # fmt: skip
+def do_brpop(context: Context, words: Words) -> Any:
+    found = _pop_or_wait(context, words, LISTS, _from_right)
     return found if isinstance(found, Wait) else [found[0], *found[1]]
 
 
-def _wait_for_source(node: Any, words: Words) -> Any:
+def _wait_for_source(context: Context, words: Words) -> Any:
     seconds = timeout_of(words[-1])
     return (
         NotImplemented
-        if node.store.find(words[1]) is not None
+        if context.store.find(words[1]) is not None
         else _waiting(LISTS, words[1:2], seconds)
     )
 
 
 @COMMANDS.write(
-    "BLMOVE source destination <LEFT|RIGHT> <LEFT|RIGHT> timeout",
-    "6.2.0",
-    "Moves an element, or waits for one.",
-    level=2,
-    idle=_wait_for_source,
-    may_wait=True,
-    access="RW W",
-)
-def do_blmove(node: Any, words: Words) -> Any:
+    "BLMOVE source destination <LEFT|RIGHT> <LEFT|RIGHT> timeout", "6.2.0",
+    "Moves an element, or waits for one.", level=2, idle=_wait_for_source, may_wait=True,
+    access="RW W", key_flags="RW delete, RW insert", effects=effects.moved_element,
+    events=events.moved_element,
+)  # fmt: skip
+def do_blmove(context: Context, words: Words) -> Any:
     if not {option(words[3]), option(words[4])} <= ENDS.keys():
         raise syntax_error()
     seconds = timeout_of(words[5])
-    moved = lists.do_lmove(node, words[:5])
+    moved = lists.do_lmove(context, words[:5])
     return _waiting(LISTS, words[1:2], seconds) if moved is None else moved
 
 
 @COMMANDS.write(
-    "BRPOPLPUSH source destination timeout",
-    "2.2.0",
-    "Moves the last element, or waits.",
-    level=2,
-    idle=_wait_for_source,
-    may_wait=True,
-    access="RW W",
-)
-def do_brpoplpush(node: Any, words: Words) -> Any:
+    "BRPOPLPUSH source destination timeout", "2.2.0", "Moves the last element, or waits.", level=2,
+    idle=_wait_for_source, may_wait=True, access="RW W", key_flags="RW delete, RW insert",
+    effects=effects.moved_element, events=events.moved_element,
+)  # fmt: skip
+def do_brpoplpush(context: Context, words: Words) -> Any:
     seconds = timeout_of(words[3])
-    moved = lists.do_rpoplpush(node, words[:3])
+    moved = lists.do_rpoplpush(context, words[:3])
     return _waiting(LISTS, words[1:2], seconds) if moved is None else moved
 
 
@@ -213,34 +198,24 @@ def _add_back(words: Words, answer: Any) -> list[list[Any]]:
 
 
 @COMMANDS.write(
-    "BZPOPMIN key ... timeout",
-    "5.0.0",
-    "Removes the member with the lowest score, or waits for one.",
-    group="sorted-set",
-    level=2,
-    idle=_wait_if_empty(ZSETS, _keys_before_timeout),
-    give_back=_add_back,
-    grows=False,
-    access="RW",
-)
-def do_bzpopmin(node: Any, words: Words) -> Any:
-    found = _pop_or_wait(node, words, ZSETS, _lowest)
+    "BZPOPMIN key ... timeout", "5.0.0",
+    "Removes the member with the lowest score, or waits for one.", group="sorted-set", level=2,
+    idle=_wait_if_empty(ZSETS, _keys_before_timeout), give_back=_add_back, grows=False, access="RW",
+    fast=True, key_flags="RW delete", effects=effects.popped_first, events=events.popped("zpopmin"),
+)  # fmt: skip
+def do_bzpopmin(context: Context, words: Words) -> Any:
+    found = _pop_or_wait(context, words, ZSETS, _lowest)
     return found if isinstance(found, Wait) else [found[0], *found[1][0]]
 
 
 @COMMANDS.write(
-    "BZPOPMAX key ... timeout",
-    "5.0.0",
-    "Removes the member with the highest score, or waits for one.",
-    group="sorted-set",
-    level=2,
-    idle=_wait_if_empty(ZSETS, _keys_before_timeout),
-    give_back=_add_back,
-    grows=False,
-    access="RW",
-)
-def do_bzpopmax(node: Any, words: Words) -> Any:
-    found = _pop_or_wait(node, words, ZSETS, _highest)
+    "BZPOPMAX key ... timeout", "5.0.0",
+    "Removes the member with the highest score, or waits for one.", group="sorted-set", level=2,
+    idle=_wait_if_empty(ZSETS, _keys_before_timeout), give_back=_add_back, grows=False, access="RW",
+    fast=True, key_flags="RW delete", effects=effects.popped_first, events=events.popped("zpopmax"),
+)  # fmt: skip
+def do_bzpopmax(context: Context, words: Words) -> Any:
+    found = _pop_or_wait(context, words, ZSETS, _highest)
     return found if isinstance(found, Wait) else [found[0], *found[1][0]]
 
 
@@ -270,42 +245,36 @@ def _parse_mpop(words: Words, at: int) -> tuple[Words, str, int]:
     return words[at + 1 : end], where, count or 1
 
 
-def _mpop(node: Any, words: Words, kind: tuple[type, ...], ways: dict[str, Pop]) -> Any:
+def _mpop(context: Context, words: Words, kind: tuple[type, ...], ways: dict[str, Pop]) -> Any:
     """Pop from the first nonempty key. If there is none, the blocking forms return a `Wait`."""
     waits = _has_count(words)
     keys, where, count = _parse_mpop(words, 2 if waits else 1)
     if where not in ways:
         raise syntax_error()
     seconds = timeout_of(words[1]) if waits else None
-    found = _pop_first(node.store, keys, kind, ways[where], count)
+    found = _pop_first(context.store, keys, kind, ways[where], count)
     if found is not None:
         return list(found)
     return _waiting(kind, keys, seconds) if waits else NIL_ARRAY
 
 
 @COMMANDS.write(
-    "LMPOP numkeys key ... <LEFT|RIGHT> [COUNT count]",
-    "7.0.0",
-    "Removes elements of the first list that has some.",
-    level=2,
-    grows=False,
-    access="RW",
-)
-def do_lmpop(node: Any, words: Words) -> Any:
-    return _mpop(node, words, LISTS, ENDS)
+    "LMPOP numkeys key ... <LEFT|RIGHT> [COUNT count]", "7.0.0",
+    "Removes elements of the first list that has some.", level=2, grows=False, access="RW",
+    key_flags="RW delete", effects=effects.popped_several, events=events.popped_several,
+)  # fmt: skip
+def do_lmpop(context: Context, words: Words) -> Any:
+    return _mpop(context, words, LISTS, ENDS)
 
 
 @COMMANDS.write(
-    "ZMPOP numkeys key ... <MIN|MAX> [COUNT count]",
-    "7.0.0",
-    "Removes members of the first sorted set that has some.",
-    group="sorted-set",
-    level=2,
-    grows=False,
-    access="RW",
-)
-def do_zmpop(node: Any, words: Words) -> Any:
-    return _mpop(node, words, ZSETS, SCORES)
+    "ZMPOP numkeys key ... <MIN|MAX> [COUNT count]", "7.0.0",
+    "Removes members of the first sorted set that has some.", group="sorted-set", level=2,
+    grows=False, access="RW", key_flags="RW delete", effects=effects.popped_several,
+    events=events.popped_several,
+)  # fmt: skip
+def do_zmpop(context: Context, words: Words) -> Any:
+    return _mpop(context, words, ZSETS, SCORES)
 
 
 def _push_all_back(words: Words, answer: Any) -> list[list[Any]]:
@@ -319,29 +288,22 @@ def _add_all_back(words: Words, answer: Any) -> list[list[Any]]:
 
 
 @COMMANDS.write(
-    "BLMPOP timeout numkeys key ... <LEFT|RIGHT> [COUNT count]",
-    "7.0.0",
-    "Removes elements of the first list that has some, or waits.",
-    level=2,
-    idle=_wait_if_empty(LISTS, lambda words: _parse_mpop(words, 2)[0]),
-    give_back=_push_all_back,
-    grows=False,
-    access="RW",
-)
-def do_blmpop(node: Any, words: Words) -> Any:
-    return _mpop(node, words, LISTS, ENDS)
+    "BLMPOP timeout numkeys key ... <LEFT|RIGHT> [COUNT count]", "7.0.0",
+    "Removes elements of the first list that has some, or waits.", level=2,
+    idle=_wait_if_empty(LISTS, lambda words: _parse_mpop(words, 2)[0]), give_back=_push_all_back,
+    grows=False, access="RW", key_flags="RW delete", effects=effects.popped_several,
+    events=events.popped_several,
+)  # fmt: skip
+def do_blmpop(context: Context, words: Words) -> Any:
+    return _mpop(context, words, LISTS, ENDS)
 
 
 @COMMANDS.write(
-    "BZMPOP timeout numkeys key ... <MIN|MAX> [COUNT count]",
-    "7.0.0",
-    "Removes members of the first sorted set that has some, or waits.",
-    group="sorted-set",
-    level=2,
-    idle=_wait_if_empty(ZSETS, lambda words: _parse_mpop(words, 2)[0]),
-    give_back=_add_all_back,
-    grows=False,
-    access="RW",
-)
-def do_bzmpop(node: Any, words: Words) -> Any:
-    return _mpop(node, words, ZSETS, SCORES)
+    "BZMPOP timeout numkeys key ... <MIN|MAX> [COUNT count]", "7.0.0",
+    "Removes members of the first sorted set that has some, or waits.", group="sorted-set", level=2,
+    idle=_wait_if_empty(ZSETS, lambda words: _parse_mpop(words, 2)[0]), give_back=_add_all_back,
+    grows=False, access="RW", key_flags="RW delete", effects=effects.popped_several,
+    events=events.popped_several,
+)  # fmt: skip
+def do_bzmpop(context: Context, words: Words) -> Any:
+    return _mpop(context, words, ZSETS, SCORES)

@@ -9,9 +9,11 @@ from __future__ import annotations
 from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
+from pyraft_fast.limits import RELAY_BYTES_MAX
 from pyraft_fast.protocol.replies import Status
+from pyraft_fast.worker.data.store import Context
 from pyraft_fast.worker.notifications.channels import NAMED, PATTERN, SHARDED, Channels, Query
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.spec import Commands, sub
 from pyraft_fast.worker.words import Words, arity_error, cited, option, subcommand_error
 
 COMMANDS: Final = Commands("pubsub")
@@ -34,53 +36,70 @@ HELP: Final = [
 ]
 
 
+def _too_long_for_groups(words: Words) -> str:
+    if len(str(words[1])) + len(str(words[2])) <= RELAY_BYTES_MAX // 2:
+        return ""
+    return f"a message to all groups has at most {RELAY_BYTES_MAX // 2:,} bytes"
+
+
 @COMMANDS.write(
-    "PUBLISH channel message", "2.0.0", "Sends a message to listeners.", level=2, grows=False
-)
-def do_publish(node: Any, words: Words) -> int:
+    "PUBLISH channel message", "2.0.0", "Sends a message to listeners.", level=2, grows=False,
+    fast=True, channels=slice(1, 2), group_refusal=_too_long_for_groups,
+)  # fmt: skip
+def do_publish(context: Context, words: Words) -> int:
     """Return the number of subscribers on this node that received the message."""
-    channels: Channels = node.store.channels
+    channels: Channels = context.store.channels
     if channels.relay is not None:
         channels.relay(str(words[1]), str(words[2]))
-    count: int = node.store.channels.publish(str(words[1]), str(words[2]))
+    count: int = context.store.channels.publish(str(words[1]), str(words[2]))
     return count
 
 
 @COMMANDS.write(
-    "SPUBLISH shardchannel message",
-    "7.0.0",
-    "Sends a message to a sharded channel.",
-    level=2,
-    grows=False,
-)
-def do_spublish(node: Any, words: Words) -> int:
-    count: int = node.store.channels.publish_sharded(str(words[1]), str(words[2]))
+    "SPUBLISH shardchannel message", "7.0.0", "Sends a message to a sharded channel.", level=2,
+    grows=False, fast=True, channels=slice(1, 2),
+)  # fmt: skip
+def do_spublish(context: Context, words: Words) -> int:
+    count: int = context.store.channels.publish_sharded(str(words[1]), str(words[2]))
     return count
 
 
-def _count(node: Any, query: Query, answer: Any) -> Any:
+def _count(context: Context, query: Query, answer: Any) -> Any:
     """Count subscribers, and turn the counts into the reply with `answer`."""
-    channels = node.store.channels
+    channels = context.store.channels
     if channels.census is None:
         return answer(channels.count(query))
     return channels.census.answer(query, answer)
 
 
-@COMMANDS.local("PUBSUB subcommand [argument ...]", "2.8.0", "Tells who listens in the cluster.")
-def do_pubsub(node: Any, words: Words) -> Any:
+SUBCOMMANDS: Final = (
+    sub("CHANNELS [pattern]", "Lists channels that have subscribers."),
+    sub("NUMPAT", "Counts the patterns that have subscribers."),
+    sub("NUMSUB [channel ...]", "Counts the subscribers of channels."),
+    sub("SHARDCHANNELS [pattern]", "Lists sharded channels that have subscribers."),
+    sub("SHARDNUMSUB [channel ...]", "Counts the subscribers of sharded channels."),
+    sub("HELP", "Lists the subcommands.", acl=""),
+)  # fmt: skip
+
+
+@COMMANDS.local(
+    "PUBSUB subcommand [argument ...]", "2.8.0", "Tells who listens in the cluster.", acl="",
+    inline=True, subcommands=SUBCOMMANDS,
+)  # fmt: skip
+def do_pubsub(context: Context, words: Words) -> Any:
     name, count = option(words[1]), len(words)
     kind = SHARDED if name.startswith("SHARD") else NAMED
     names = [str(word) for word in words[2:]]
     if name in ("CHANNELS", "SHARDCHANNELS") and count <= 3:
-        return _count(node, Query(kind, names[0] if names else "*", None), list)
+        return _count(context, Query(kind, names[0] if names else "*", None), list)
     if name in ("NUMSUB", "SHARDNUMSUB"):
 
         def pairs(counts: Any) -> list[Any]:
             return [part for channel in names for part in (channel, counts.get(channel, 0))]
 
-        return _count(node, Query(kind, "", names), pairs)
+        return _count(context, Query(kind, "", names), pairs)
     if name == "NUMPAT" and count == 2:
-        return _count(node, Query(PATTERN, "*", None), len)
+        return _count(context, Query(PATTERN, "*", None), len)
     if name == "HELP" and count == 2:
         return [Status(line) for line in HELP]
     if name in ("CHANNELS", "SHARDCHANNELS"):

@@ -10,6 +10,8 @@ from __future__ import annotations
 import functools
 import hashlib
 import re
+from collections.abc import Callable
+from dataclasses import replace
 from typing import Any, Final
 
 from pyraft_fast.errors import CommandError, NoScript, NotBusy
@@ -17,20 +19,19 @@ from pyraft_fast.limits import SCRIPTS_BYTES_MAX
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.worker import growth
 from pyraft_fast.worker.acl.acting import may_call
+from pyraft_fast.worker.acl.user import User
 from pyraft_fast.worker.commands import publishing
 from pyraft_fast.worker.commands.data_commands import MODULES
 from pyraft_fast.worker.data.databases import run_apart, select
-from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.gate import Signature
+from pyraft_fast.worker.data.store import Context
+from pyraft_fast.worker.gate import signature_of
 from pyraft_fast.worker.lua.caller import READER, WRITER, ScriptCaller
-from pyraft_fast.worker.lua.costs import COMMAND_STEPS_MAX, GROUP_STEPS, PADDING, PRICES, size_of
+from pyraft_fast.worker.lua.costs import COMMAND_STEPS_MAX, GROUP_STEPS, each_argument, size_of
 from pyraft_fast.worker.lua.engine import FLAGS, METERED_LEVEL, Engine, Journal
 from pyraft_fast.worker.lua.repeatable import ScriptScans, check_object, memory_usage
-from pyraft_fast.worker.marks import marks_of
-from pyraft_fast.worker.records import Command, Commands, level_of
-from pyraft_fast.worker.waiting import waits
+from pyraft_fast.worker.spec import READ, Commands, CommandSpec, sub
+from pyraft_fast.worker.syntax import ANY
 from pyraft_fast.worker.words import (
-    SURE,
     Handler,
     Words,
     arity_error,
@@ -74,23 +75,22 @@ _sha_of_short: Final = functools.lru_cache(SHORT_MAX)(_digest)
 class ScriptRun(Journal):
     """Runs the commands of one script, for `redis.call`."""
 
-    def __init__(self, node: Any, may_write: bool) -> None:
-        super().__init__(node.store.level)
-        self._own = self._node = node  # SELECT changes `_node`
-        self._store: Store = node.store
+    def __init__(self, context: Context, may_write: bool, user: User | None) -> None:
+        super().__init__(context.store.level)
+        self._own = self._context = context  # SELECT changes `_node`
+        self._store = context.store
         self._may_write = may_write
-        users: Any = self._store.databases.users
-        self._user: Any = users.acting  # None if unrestricted
+        self._user = user  # None if unrestricted
         self._gate: Any = self._store.databases.gate
         self._caller: Any = WRITER if may_write else READER
-        if self._user is not None:
-            self._caller = ScriptCaller(may_write, users)
+        if user is not None:
+            self._caller = ScriptCaller(may_write, (self._store.databases.users, user))
         self._is_heard: bool = self._store.changes.is_heard
         router: Any = self._gate.router
         self._is_moving: bool = router is not None and router.touched is not None
         self._scans: dict[int | str, ScriptScans] = {}  # by database
 
-    def _admit(self, words: list[str]) -> Row:
+    def _admit(self, words: list[str]) -> ScriptRow:
         """Look up a command. Raises RaftException unless this script may run it."""
         row = ROWS.get(words[0]) or ROWS.get(words[0].lower())
         if row is None or row.level > self._store.level:
@@ -112,45 +112,45 @@ class ScriptRun(Journal):
         row = self._admit(words)
         self.steps = row.steps
         if row.pads and self.is_metered:
-            before = size_of(self._node, words[1])
+            before = size_of(self._context, words[1])
             reply = self._run(row, words)
-            self._charge(size_of(self._node, words[1]) - before)
+            self._charge(size_of(self._context, words[1]) - before)
             return reply
         if row.price is None or not self.is_metered:
             return self._run(row, words)
         try:
             reply = self._run(row, words)
         except CommandError:
-            self._charge(row.price(self._node, words, None))
+            self._charge(row.price(self._context, words, None))
             raise
-        self._charge(row.price(self._node, words, reply))
+        self._charge(row.price(self._context, words, reply))
         return reply
 
     def _charge(self, steps: int) -> None:
         self.steps += min(steps, COMMAND_STEPS_MAX)
 
-    def _scan(self, node: Any, words: Words) -> Any:
+    def _scan(self, context: Context, words: Words) -> Any:
         scans = self._scans.setdefault(self._store.number, ScriptScans(self._store))
-        reply = scans.run(ROWS[words[0].lower()].function, node, words)
+        reply = scans.run(ROWS[words[0].lower()].function, context, words)
         self._charge(scans.steps)
         return reply
 
-    def _run(self, row: Row, words: list[str]) -> Any:
+    def _run(self, row: ScriptRow, words: list[str]) -> Any:
         if row.is_outcome:
             self._store.outcome.add(words)
         if row.selects:
-            self._node = select(self._node, words[1])
-            self._store = self._node.store
+            self._context = select(self._context, words[1])
+            self._store = self._context.store
         function = row.function
         if row.pages and self._may_write:
             function = self._scan
         if self._is_heard:
-            function = self._store.changes.telling(row.name, function)
+            function = self._store.changes.telling(row.spec, function)
         if self._is_moving and row.signature.write:
             function = functools.partial(self._gate.router.run_write, row.name, function)
-        if self._node is not self._own and self._may_write:
-            return run_apart(self._node, function, words)
-        return function(self._node, words)
+        if self._context is not self._own and self._may_write:
+            return run_apart(self._context, function, words)
+        return function(self._context, words)
 
     def may_call(self, words: list[str]) -> bool:
         """See `Journal`."""
@@ -163,71 +163,74 @@ class ScriptRun(Journal):
 
     def draw(self) -> int:
         """See `Journal`. Reads use the node's generator too, since no state depends on them."""
-        return int(self._node.random.getrandbits(48))
+        return int(self._context.random.getrandbits(48))
 
 
-def _do_ping(node: Any, words: Words) -> Any:
+def _do_ping(context: Context, words: Words) -> Any:
     return words[1] if len(words) > 1 else Status("PONG")
 
 
-def _do_time(node: Any, words: Words) -> list[str]:
-    seconds, ms = divmod(node.store.wall_ms, 1000)
+def _do_time(context: Context, words: Words) -> list[str]:
+    seconds, ms = divmod(context.store.wall_ms, 1000)
     return [str(seconds), str(ms * 1000)]
 
 
 def _publish(handler: Handler) -> Handler:
     """Make PUBLISH return 0 in scripts, since subscriber counts differ from node to node."""
 
-    def publish(node: Any, words: Words) -> int:
-        handler(node, words)
+    def publish(context: Context, words: Words) -> int:
+        handler(context, words)
         return 0
 
     return publish
 
 
-def _at_once(command: Command) -> list[Any]:
-    """Return a table entry that refuses the command's BLOCK option."""
-    blocks: Any = marks_of(command.function).waits_if
+def _at_once(spec: CommandSpec, blocks: Callable[[Words], bool]) -> CommandSpec:
+    """The same command, but it refuses its BLOCK option."""
 
-    def run(node: Any, words: Words) -> Any:
+    def run(context: Context, words: Words) -> Any:
         if blocks(words):
             raise CommandError(f"{words[0]} command is not allowed with BLOCK option from scripts")
-        return command.function(node, words)
+        return spec.function(context, words)
 
-    return [run, *command.entry[1:]]
-
-
-class Row:
-    """A command that scripts may call."""
-
-    def __init__(self, name: str, entry: list[Any]) -> None:
-        self.name = name
-        self.function: Handler = entry[0]
-        self.signature: Any = Signature(name, entry[2] + 1, entry[3] + 1 if entry[3] > 0 else SURE)
-        self.signature.read = "r" in entry[1]
-        self.signature.write = not self.signature.read
-        self.level = METERED_LEVEL if name == "memory" else level_of(name)
-        self.steps = GROUP_STEPS.get(DATA[name].group, 0) if name in DATA else 0
-        self.pads = name in PADDING
-        self.price = PRICES.get(name)
-        self.pages = name in DATA and DATA[name].pages
-        self.selects = name == "select"
-        self.is_outcome = self.selects or "r" not in entry[1]  # it decides what the script changes
+    return replace(spec, function=run)
 
 
-DATA: Final = {name: one for module in MODULES for name, one in module.COMMANDS.items()}
-_ENTRIES: Final[dict[str, list[Any]]] = {
-    **{name: one.entry for name, one in DATA.items() if not waits(one.function)},
-    **{name: _at_once(DATA[name]) for name in ("xread", "xreadgroup")},
-    "ping": [_do_ping, "r", 0, 1],
-    "echo": [lambda node, words: words[1], "r", 1, 1],
-    "memory": [memory_usage, "r", 1, 0],
-    "time": [_do_time, "r", 0, 0],
-    "publish": [_publish(publishing.do_publish), "we", 2, 2],
-    "spublish": [_publish(publishing.do_spublish), "we", 2, 2],
-    "select": [lambda node, words: Status("OK"), "r", 1, 1],  # see `ScriptRun`
-}
-ROWS: Final = {name: Row(name, entry) for name, entry in _ENTRIES.items()}
+def _callable() -> list[CommandSpec]:
+    """The commands that scripts may call. Some differ from those of clients."""
+    data = [spec for module in MODULES for spec in module.COMMANDS.values()]
+    return [
+        *(spec for spec in data if not spec.is_blocking),
+        *(_at_once(spec, spec.waits_if) for spec in data if spec.waits_if is not None),
+        CommandSpec("ping", _do_ping, READ, 0, 1),
+        CommandSpec("echo", lambda _, words: words[1], READ, 1, 1),
+        CommandSpec("memory", memory_usage, READ, 1, level=METERED_LEVEL),
+        CommandSpec("time", _do_time, READ),
+        CommandSpec("select", lambda _, words: Status("OK"), READ, 1, 1),  # see `ScriptRun`
+        *(
+            replace(spec, function=_publish(spec.function))
+            for spec in publishing.COMMANDS.values()
+            if spec.logged
+        ),
+    ]
+
+
+class ScriptRow:
+    """The fields of a spec that every `redis.call` reads, in a form that mypyc compiles."""
+
+    def __init__(self, spec: CommandSpec) -> None:
+        self.spec, self.name, self.level = spec, spec.name, spec.level
+        self.function: Handler = spec.function
+        # A script can store an error's text, so those of DBSIZE and RANDOMKEY must not change.
+        self.signature: Any = signature_of(spec if spec.most else replace(spec, most=ANY))
+        self.steps = GROUP_STEPS.get(spec.group, 0)
+        self.price = each_argument(spec.argument_steps) if spec.argument_steps else spec.price
+        self.pads, self.pages = spec.pads, spec.pages
+        self.selects = spec.name == "select"
+        self.is_outcome = self.selects or spec.logged  # it decides what the script changes
+
+
+ROWS: Final = {spec.name: ScriptRow(spec) for spec in _callable()}
 ROWS.update({name.upper(): row for name, row in ROWS.items()})  # as most scripts write them
 
 
@@ -250,33 +253,39 @@ def _read_shebang(script: str) -> tuple[str, bool]:
     return script[found.end() :], "no-writes" not in flags
 
 
-def _run(node: Any, sha: str, script: str, words: Words, may_write: bool) -> Any:
+def _run(
+    context: Context, sha: str, script: str, words: Words, user: User | None, may_write: bool
+) -> Any:
     count = integer(words[2])
     text, is_free = _read_shebang(script)
-    return run(node, sha, text, count, words, may_write and is_free)
+    return run(context, sha, text, count, words, may_write and is_free, user)
 
 
 def run(
-    node: Any,
+    context: Context,
     sha: str,
     text: str,
     count: int,
     words: Words,
     may_write: bool,
+    user: User | None,
     function: str | None = None,
 ) -> Any:
-    """Run a script or library function. `count` is the command's number of keys."""
+    """Run a script or library function. `count` is the command's number of keys.
+
+    Its calls are checked against the rules of `user`, if there is one (`acl.acting`).
+    """
     if count > len(words) - 3:
         raise CommandError("Number of keys can't be greater than number of args")
     if count < 0:
         raise CommandError("Number of keys can't be negative")
     keys = [str(words[at]) for at in range(3, 3 + count)]
     arguments = [str(words[at]) for at in range(3 + count, len(words))]
-    caller, name = ScriptRun(node, may_write), function or sha
+    caller, name = ScriptRun(context, may_write, user), function or sha
     # A pipeline or transaction can put one endless script into a log entry thousands of times.
     # Only the first runs. Read-only scripts take no part, since they may run on one node alone.
     is_logged = may_write and caller.is_metered
-    scripts, index = node.store.scripts, node.store.databases.enter(0).version
+    scripts, index = context.store.scripts, context.store.databases.enter(0).version
     if is_logged and scripts.is_runaway(name, index):
         raise CommandError("the script was not run: it has just exceeded its step limit")
     try:
@@ -287,8 +296,8 @@ def run(
             scripts.note_runaway(name, index)
 
 
-def _keep(node: Any, sha: str, script: str) -> None:
-    scripts = node.store.scripts
+def _keep(context: Context, sha: str, script: str) -> None:
+    scripts = context.store.scripts
     if sha in scripts:
         return
     size = len(script)
@@ -299,71 +308,71 @@ def _keep(node: Any, sha: str, script: str) -> None:
 
 
 @COMMANDS.write(
-    "EVAL script numkeys [key ...] [arg ...]",
-    "2.6.0",
-    "Runs a script.",
-    level=2,
-    grows=growth.of_script,
-    access="RW",
-)
-def do_eval(node: Any, words: Words) -> Any:
+    "EVAL script numkeys [key ...] [arg ...]", "2.6.0", "Runs a script.", level=2,
+    grows=growth.of_script, access="RW", runs_script=True,
+)  # fmt: skip
+def do_eval(context: Context, words: Words, user: User | None = None) -> Any:
     script = str(words[1])
     sha = sha_of(script)
-    if sha not in node.store.scripts:
-        ENGINE.check(sha, _read_shebang(script)[0], node.store.level)
-        _keep(node, sha, script)
-    return _run(node, sha, script, words, may_write=True)
+    if sha not in context.store.scripts:
+        ENGINE.check(sha, _read_shebang(script)[0], context.store.level)
+        _keep(context, sha, script)
+    return _run(context, sha, script, words, user, may_write=True)
 
 
 @COMMANDS.read(
-    "EVAL_RO script numkeys [key ...] [arg ...]", "7.0.0", "Runs a script that only reads."
-)
-def do_eval_ro(node: Any, words: Words) -> Any:
+    "EVAL_RO script numkeys [key ...] [arg ...]", "7.0.0", "Runs a script that only reads.",
+    runs_script=True,
+)  # fmt: skip
+def do_eval_ro(context: Context, words: Words, user: User | None = None) -> Any:
     script = str(words[1])
-    return _run(node, sha_of(script), script, words, may_write=False)
+    return _run(context, sha_of(script), script, words, user, may_write=False)
 
 
-def _found(node: Any, words: Words) -> tuple[str, str]:
+def _found(context: Context, words: Words) -> tuple[str, str]:
     sha = str(words[1]).lower()
-    script = node.store.scripts.get(sha)
+    script = context.store.scripts.get(sha)
     if script is None:
         raise NoScript("No matching script. Please use EVAL.")
     return sha, script
 
 
 @COMMANDS.write(
-    "EVALSHA sha1 numkeys [key ...] [arg ...]",
-    "2.6.0",
-    "Runs a loaded script.",
-    level=2,
-    grows=growth.of_loaded,
-    access="RW",
-)
-def do_evalsha(node: Any, words: Words) -> Any:
-    return _run(node, *_found(node, words), words, may_write=True)
+    "EVALSHA sha1 numkeys [key ...] [arg ...]", "2.6.0", "Runs a loaded script.", level=2,
+    grows=growth.of_loaded, access="RW", runs_script=True,
+)  # fmt: skip
+def do_evalsha(context: Context, words: Words, user: User | None = None) -> Any:
+    return _run(context, *_found(context, words), words, user, may_write=True)
 
 
 @COMMANDS.read(
-    "EVALSHA_RO sha1 numkeys [key ...] [arg ...]", "7.0.0", "Runs a loaded script that only reads."
-)
-def do_evalsha_ro(node: Any, words: Words) -> Any:
-    return _run(node, *_found(node, words), words, may_write=False)
+    "EVALSHA_RO sha1 numkeys [key ...] [arg ...]", "7.0.0", "Runs a loaded script that only reads.",
+    runs_script=True,
+)  # fmt: skip
+def do_evalsha_ro(context: Context, words: Words, user: User | None = None) -> Any:
+    return _run(context, *_found(context, words), words, user, may_write=False)
+
+
+SUBCOMMANDS: Final = (
+    sub("LOAD script", "Loads a script, and returns its SHA-1."),
+    sub("EXISTS sha1 ...", "Tells which scripts are loaded."),
+    sub("FLUSH [ASYNC|SYNC]", "Forgets all scripts."),
+    sub("KILL", "Refused; scripts end at their step limit."),
+    sub("HELP", "Lists the subcommands."),
+)  # fmt: skip
 
 
 @COMMANDS.write(
-    "SCRIPT <LOAD|EXISTS|FLUSH|KILL|HELP> [argument ...]",
-    "2.6.0",
-    "Manages loaded scripts.",
-    level=2,
-    grows=False,
-)
-def do_script(node: Any, words: Words) -> Any:
-    scripts, name, count = node.store.scripts, option(words[1]), len(words)
+    "SCRIPT <LOAD|EXISTS|FLUSH|KILL|HELP> [argument ...]", "2.6.0", "Manages loaded scripts.",
+    level=2, grows=False, acl="", subcommands=SUBCOMMANDS,
+)  # fmt: skip
+def do_script(context: Context, words: Words) -> Any:
+    scripts, name, count = context.store.scripts, option(words[1]), len(words)
     if name == "LOAD" and count == 3:
         script = str(words[2])
         sha = sha_of(script)
-        ENGINE.check(sha, _read_shebang(script)[0], node.store.level)
-        _keep(node, sha, script)
+        ENGINE.check(sha, _read_shebang(script)[0], context.store.level)
+        _keep(context, sha, script)
         return sha
     if name == "EXISTS" and count >= 3:
         return [int(str(sha).lower() in scripts) for sha in words[2:]]

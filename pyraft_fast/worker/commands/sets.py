@@ -1,6 +1,6 @@
 """Set commands.
 
-The order of members depends only on the log, and random picks come from `node.random`, so SPOP
+The order of members depends only on the log, and random picks come from `context.random`, so SPOP
 takes the same member on every node regardless of its hash seed. Removing the last member removes
 the key.
 """
@@ -11,10 +11,13 @@ from itertools import islice
 from typing import Any, Final
 
 from pyraft_fast.errors import CommandError, WrongType
+from pyraft_fast.worker import effects
 from pyraft_fast.worker.commands.picks import pick_places
-from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.data.store import Context
 from pyraft_fast.worker.idle import has_none, missing, nothing
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.lua import costs
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import ITERATION, LINEAR, Commands
 from pyraft_fast.worker.types import Members, RedisSet
 from pyraft_fast.worker.weights import of_first
 from pyraft_fast.worker.words import (
@@ -39,8 +42,8 @@ def _set(value: Any) -> RedisSet | None:
     raise WrongType
 
 
-def _has_all(node: Any, words: Words) -> Any:
-    value = node.store.find(words[1])
+def _has_all(context: Context, words: Words) -> Any:
+    value = context.store.find(words[1])
     if type(value) is RedisSet and (
         value.has(words[2]) if len(words) == 3 else value.has_all(words[2:])
     ):
@@ -48,9 +51,12 @@ def _has_all(node: Any, words: Words) -> Any:
     return NotImplemented
 
 
-@COMMANDS.write("SADD key member ...", "1.0.0", "Adds members to a set.", idle=_has_all)
-def do_sadd(node: Any, words: Words) -> int:
-    store: Store = node.store
+@COMMANDS.write(
+    "SADD key member ...", "1.0.0", "Adds members to a set.", idle=_has_all, fast=True,
+    key_flags="RW insert", repeatable=True, events=events.if_counted("sadd"),
+)  # fmt: skip
+def do_sadd(context: Context, words: Words) -> int:
+    store = context.store
     key = words[1]
     if key in store.deadlines:
         store.drop_due(key)
@@ -69,10 +75,11 @@ def do_sadd(node: Any, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "SREM key member ...", "1.0.0", "Removes members from a set.", idle=has_none(_set), grows=False
-)
-def do_srem(node: Any, words: Words) -> int:
-    store: Store = node.store
+    "SREM key member ...", "1.0.0", "Removes members from a set.", idle=has_none(_set), grows=False,
+    fast=True, key_flags="RW delete", repeatable=True, events=events.if_counted("srem"),
+)  # fmt: skip
+def do_srem(context: Context, words: Words) -> int:
+    store = context.store
     value = _set(store.find_for_write(words[1]))
     if value is None:
         return 0
@@ -83,19 +90,15 @@ def do_srem(node: Any, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "SPOP key [count]",
-    "1.0.0",
-    "Removes random members.",
-    idle=missing(nothing),
-    weigh=of_first,
-    grows=False,
-    access="RW",
-)
-def do_spop(node: Any, words: Words) -> Any:
-    store: Store = node.store
+    "SPOP key [count]", "1.0.0", "Removes random members.", idle=missing(nothing), weigh=of_first,
+    grows=False, access="RW", fast=True, key_flags="RW delete", effects=effects.popped_members,
+    events=events.if_returned("spop"),
+)  # fmt: skip
+def do_spop(context: Context, words: Words) -> Any:
+    store = context.store
     key = words[1]
     if len(words) > 2:
-        return _pop_many(node, words)
+        return _pop_many(context, words)
     if key in store.deadlines:
         store.drop_due(key)
     value = store.lend(key)
@@ -107,69 +110,69 @@ def do_spop(node: Any, words: Words) -> Any:
     if size == 1:
         store.delete(key)
         return value.items[0]
-    return value.take_at(int(node.random.random() * size))
+    return value.take_at(int(context.random.random() * size))
 
 
-def _pop_many(node: Any, words: Words) -> Members:
+def _pop_many(context: Context, words: Words) -> Members:
     if len(words) > 3:
         raise syntax_error()
     count = positive(words[2])
-    store: Store = node.store
+    store = context.store
     value = _set(store.find_for_write(words[1]))
     if value is None or count == 0:
         return Members(())
     if count >= len(value):
         store.delete(words[1])
         return Members(value.items)
-    random = node.random.random
+    random = context.random.random
     return Members([value.take_at(int(random() * len(value.items))) for _ in range(count)])
 
 
 @COMMANDS.read("SRANDMEMBER key [count]", "1.0.0", "Returns random members.")
-def do_srandmember(node: Any, words: Words) -> Any:
+def do_srandmember(context: Context, words: Words) -> Any:
     if len(words) > 3:
         raise syntax_error()
     count = count_of(words[2]) if len(words) == 3 else 1
-    value = _set(node.store.find(words[1]))
+    value = _set(context.store.find(words[1]))
     if len(words) == 2:
-        return value.items[int(node.random.random() * len(value.items))] if value else None
+        return value.items[int(context.random.random() * len(value.items))] if value else None
     items = value.items if value is not None else []
-    return [items[place] for place in pick_places(node, len(items), count)]
+    return [items[place] for place in pick_places(context, len(items), count)]
 
 
-@COMMANDS.read("SISMEMBER key member", "1.0.0", "Tells whether a set has a member.", access="")
-def do_sismember(node: Any, words: Words) -> int:
-    value = _set(node.store.find(words[1]))
+@COMMANDS.read(
+    "SISMEMBER key member", "1.0.0", "Tells whether a set has a member.", access="", fast=True
+)
+def do_sismember(context: Context, words: Words) -> int:
+    value = _set(context.store.find(words[1]))
     return 1 if value is not None and words[2] in value else 0
 
 
-@COMMANDS.read("SMISMEMBER key member ...", "6.2.0", "Tells which members a set has.")
-def do_smismember(node: Any, words: Words) -> list[int]:
-    value = _set(node.store.find(words[1])) or ()
+@COMMANDS.read("SMISMEMBER key member ...", "6.2.0", "Tells which members a set has.", fast=True)
+def do_smismember(context: Context, words: Words) -> list[int]:
+    value = _set(context.store.find(words[1])) or ()
     return [1 if member in value else 0 for member in words[2:]]
 
 
 @COMMANDS.read("SMEMBERS key", "1.0.0", "Returns all members of a set.")
-def do_smembers(node: Any, words: Words) -> Members:
-    value = _set(node.store.find(words[1]))
+def do_smembers(context: Context, words: Words) -> Members:
+    value = _set(context.store.find(words[1]))
     return Members(() if value is None else value.items)
 
 
-@COMMANDS.read("SCARD key", "1.0.0", "Counts the members of a set.", access="")
-def do_scard(node: Any, words: Words) -> int:
-    value = _set(node.store.find(words[1]))
+@COMMANDS.read("SCARD key", "1.0.0", "Counts the members of a set.", access="", fast=True)
+def do_scard(context: Context, words: Words) -> int:
+    value = _set(context.store.find(words[1]))
     return 0 if value is None else len(value)
 
 
 @COMMANDS.write(
-    "SMOVE source destination member",
-    "1.0.0",
-    "Moves a member to another set.",
-    grows=False,
-    access="RW W",
-)
-def do_smove(node: Any, words: Words) -> int:
-    store, source, target, member = node.store, words[1], words[2], words[3]
+    "SMOVE source destination member", "1.0.0", "Moves a member to another set.", grows=False,
+    access="RW W", fast=True, key_flags="RW delete, RW insert", effects=effects.moved_member,
+    events=events.moved_member,
+)  # fmt: skip
+def do_smove(context: Context, words: Words) -> int:
+    store, source, target, member = context.store, words[1], words[2], words[3]
     giver = _set(store.find_for_write(source))
     if giver is None:
         return 0
@@ -234,19 +237,28 @@ def _difference(find: Any, keys: Words) -> tuple[RedisSet, list[Any]]:
     return first, _diff(first, _operands(find, keys[1:]))
 
 
-@COMMANDS.read("SINTER key ...", "1.0.0", "Returns the intersection of sets.")
-def do_sinter(node: Any, words: Words) -> Members:
-    return Members(_inter(_operands(node.store.find, words[1:])))
+@COMMANDS.read(
+    "SINTER key ...", "1.0.0", "Returns the intersection of sets.", complexity=LINEAR,
+    price=costs.intersection,
+)  # fmt: skip
+def do_sinter(context: Context, words: Words) -> Members:
+    return Members(_inter(_operands(context.store.find, words[1:])))
 
 
-@COMMANDS.read("SUNION key ...", "1.0.0", "Returns the union of sets.")
-def do_sunion(node: Any, words: Words) -> Members:
-    return Members(_union(_operands(node.store.find, words[1:])).items)
+@COMMANDS.read(
+    "SUNION key ...", "1.0.0", "Returns the union of sets.", complexity=LINEAR,
+    price=costs.all_elements(4),
+)  # fmt: skip
+def do_sunion(context: Context, words: Words) -> Members:
+    return Members(_union(_operands(context.store.find, words[1:])).items)
 
 
-@COMMANDS.read("SDIFF key ...", "1.0.0", "Returns the difference of sets.")
-def do_sdiff(node: Any, words: Words) -> Members:
-    return Members(_difference(node.store.find, words[1:])[1])
+@COMMANDS.read(
+    "SDIFF key ...", "1.0.0", "Returns the difference of sets.", complexity=LINEAR,
+    price=costs.difference,
+)  # fmt: skip
+def do_sdiff(context: Context, words: Words) -> Members:
+    return Members(_difference(context.store.find, words[1:])[1])
 
 
 def _part(whole: RedisSet, members: list[Any]) -> RedisSet:
@@ -255,30 +267,40 @@ def _part(whole: RedisSet, members: list[Any]) -> RedisSet:
 
 
 @COMMANDS.write(
-    "SINTERSTORE destination key ...", "1.0.0", "Stores an intersection of sets.", access="W R"
-)
-def do_sinterstore(node: Any, words: Words) -> int:
-    store: Store = node.store
+    "SINTERSTORE destination key ...", "1.0.0", "Stores an intersection of sets.", access="W R",
+    complexity=LINEAR, price=costs.intersection, events=events.stores("sinterstore"),
+)  # fmt: skip
+def do_sinterstore(context: Context, words: Words) -> int:
+    store = context.store
     sets = _operands(store.find_for_write, words[2:])
     return store.put_result(words[1], _part(min(sets, key=len), _inter(sets)))
 
 
-@COMMANDS.write("SUNIONSTORE destination key ...", "1.0.0", "Stores a union of sets.", access="W R")
-def do_sunionstore(node: Any, words: Words) -> int:
-    store: Store = node.store
+@COMMANDS.write(
+    "SUNIONSTORE destination key ...", "1.0.0", "Stores a union of sets.", access="W R",
+    key_flags="OW update", complexity=LINEAR, price=costs.all_elements(4),
+    events=events.stores("sunionstore"),
+)  # fmt: skip
+def do_sunionstore(context: Context, words: Words) -> int:
+    store = context.store
     return store.put_result(words[1], _union(_operands(store.find_for_write, words[2:])))
 
 
 @COMMANDS.write(
-    "SDIFFSTORE destination key ...", "1.0.0", "Stores a difference of sets.", access="W R"
-)
-def do_sdiffstore(node: Any, words: Words) -> int:
-    store: Store = node.store
+    "SDIFFSTORE destination key ...", "1.0.0", "Stores a difference of sets.", access="W R",
+    key_flags="OW update", complexity=LINEAR, price=costs.difference,
+    events=events.stores("sdiffstore"),
+)  # fmt: skip
+def do_sdiffstore(context: Context, words: Words) -> int:
+    store = context.store
     return store.put_result(words[1], _part(*_difference(store.find_for_write, words[2:])))
 
 
-@COMMANDS.read("SINTERCARD numkeys key ... [LIMIT limit]", "7.0.0", "Counts the common members.")
-def do_sintercard(node: Any, words: Words) -> int:
+@COMMANDS.read(
+    "SINTERCARD numkeys key ... [LIMIT limit]", "7.0.0", "Counts the common members.",
+    complexity=LINEAR, price=costs.intersection,
+)  # fmt: skip
+def do_sintercard(context: Context, words: Words) -> int:
     keys_count = integer(words[1], "numkeys should be greater than 0")
     if keys_count <= 0:
         raise CommandError("numkeys should be greater than 0")
@@ -290,16 +312,17 @@ def do_sintercard(node: Any, words: Words) -> int:
         if option(rest[at]) != "LIMIT" or at + 1 >= len(rest):
             raise syntax_error()
         limit = positive(rest[at + 1], "LIMIT can't be negative")
-    smallest, *others = sorted(_operands(node.store.find, words[2 : 2 + keys_count]), key=len)
+    smallest, *others = sorted(_operands(context.store.find, words[2 : 2 + keys_count]), key=len)
     shared = (member for member in smallest.items if all(other.has(member) for other in others))
     return sum(1 for _ in islice(shared, limit or None))
 
 
 @COMMANDS.read(
-    "SSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over a set.", pages=True
-)
-def do_sscan(node: Any, words: Words) -> list[Any]:
-    store: Store = node.store
+    "SSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over a set.", pages=True,
+    complexity=ITERATION, price=costs.page,
+)  # fmt: skip
+def do_sscan(context: Context, words: Words) -> list[Any]:
+    store = context.store
     cursor = read_cursor(words[2])
     value = _set(store.find(words[1]))
     if value is None:

@@ -12,8 +12,10 @@ from typing import Any, Final, NamedTuple
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.limits import COMMAND_BYTES_MAX, MIB
 from pyraft_fast.worker.commands.strings import is_string, shown
-from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.data.store import Context, Store
+from pyraft_fast.worker.lua import costs
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import LOG_LINEAR, Commands
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet
 from pyraft_fast.worker.words import Words, byte_text, integer, number, option, raw, syntax_error
 from pyraft_fast.worker.words import text as text_of
@@ -167,23 +169,53 @@ def _answer(store: Store, words: Words, request: _Request) -> list[str | None]:
     return [get.find(store, element) for element in found for get in request.gets]
 
 
-def _without_store(node: Any, words: Words) -> Any:
+def _without_store(context: Context, words: Words) -> Any:
     """Answer a call without STORE, since it changes nothing."""
     request = _read_request(words)
-    return NotImplemented if request.target is not None else _answer(node.store, words, request)
+    return NotImplemented if request.target is not None else _answer(context.store, words, request)
+
+
+def _arguments(words: Words, wanted: str) -> list[str]:
+    """The arguments of all BY, GET or STORE options. Unlike `_read_request`, it never raises."""
+    found, at = [], 2
+    while at < len(words) - 1:
+        name = option(words[at])
+        if name == wanted:
+            found.append(str(words[at + 1]))
+        at += 3 if name == "LIMIT" else 2 if name in ("BY", "GET", "STORE") else 1
+    return found
+
+
+def _keys(words: Words) -> list[tuple[str, str]]:
+    return [*_source(words), *((key, "W") for key in _arguments(words, "STORE"))]
+
+
+def _source(words: Words) -> list[tuple[str, str]]:
+    return [(str(words[1]), "R")]
+
+
+def _pattern_option(words: Words) -> str:
+    if any("*" in pattern for pattern in _arguments(words, "BY")):
+        return "BY"
+    return "GET" if _arguments(words, "GET") else ""
+
+
+def _group_refusal(words: Words) -> str:
+    name = _pattern_option(words)
+    return name and f"{name} option of SORT denied in Cluster mode."
 
 
 @COMMANDS.write(
     "SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] "
     "[STORE destination]",
-    "1.0.0",
-    "Sorts a list or set; returns or stores the result.",
-    level=2,
-    idle=_without_store,
-    access="R W",
-)
-def do_sort(node: Any, words: Words) -> Any:
-    store: Store = node.store
+    "1.0.0", "Sorts a list or set; returns or stores the result.", level=2, idle=_without_store,
+    access="R W", acl="write set sortedset list dangerous", key_flags="OW update",
+    complexity=LOG_LINEAR, price=costs.all_elements(40), find_keys=_keys,
+    pattern_option=_pattern_option, group_refusal=_group_refusal,
+    events=events.may_store(events.LIST, "sortstore"),
+)  # fmt: skip
+def do_sort(context: Context, words: Words) -> Any:
+    store = context.store
     request = _read_request(words)
     found = _answer(store, words, request)
     if request.target is None:
@@ -195,9 +227,10 @@ def do_sort(node: Any, words: Words) -> Any:
 
 
 @COMMANDS.read(
-    "SORT_RO key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]",
-    "7.0.0",
-    "Sorts a list or set.",
-)
-def do_sort_ro(node: Any, words: Words) -> Any:
-    return _answer(node.store, words, _read_request(words, may_store=False))
+    "SORT_RO key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]", "7.0.0",
+    "Sorts a list or set.", acl="read set sortedset list dangerous", complexity=LOG_LINEAR,
+    price=costs.all_elements(40), find_keys=_source, pattern_option=_pattern_option,
+    group_refusal=_group_refusal,
+)  # fmt: skip
+def do_sort_ro(context: Context, words: Words) -> Any:
+    return _answer(context.store, words, _read_request(words, may_store=False))

@@ -13,8 +13,10 @@ from pyraft_fast.protocol.replies import NIL_ARRAY, Status
 from pyraft_fast.worker import growth
 from pyraft_fast.worker.commands.stream_ids import read_any, read_end, read_id, read_start, shown_id
 from pyraft_fast.worker.commands.streams import shown, stream
-from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.data.store import Context, Store
+from pyraft_fast.worker.lua import costs
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import Commands, sub
 from pyraft_fast.worker.types import Stream
 from pyraft_fast.worker.types.streams import UNKNOWN, Consumer, Group
 from pyraft_fast.worker.words import (
@@ -174,43 +176,48 @@ _XGROUP: Final[dict[str, tuple[Any, int, int]]] = {  # handler, minimum and maxi
 }
 
 
+XGROUP: Final = (
+    sub("CREATE key group id [MKSTREAM] [ENTRIESREAD count]", "Creates a group.",
+        key_flags="RW insert"),
+    sub("CREATECONSUMER key group consumer", "Creates a consumer.", key_flags="RW insert"),
+    sub("DELCONSUMER key group consumer", "Deletes a consumer.", key_flags="RW delete"),
+    sub("DESTROY key group", "Deletes a group.", key_flags="RW delete"),
+    sub("SETID key group id [ENTRIESREAD count]", "Sets a group's last id."),
+    sub("HELP", "Lists the subcommands.", acl="stream"),
+)  # fmt: skip
+
+
 @COMMANDS.write(
     "XGROUP <CREATE|SETID|DESTROY|CREATECONSUMER|DELCONSUMER|HELP> [key] [group] [argument ...]",
-    "5.0.0",
-    "Manages consumer groups.",
-    level=2,
-    grows=growth.of_verbs("CREATE", "CREATECONSUMER"),
-)
-def do_xgroup(node: Any, words: Words) -> Any:
+    "5.0.0", "Manages consumer groups.", level=2, grows=growth.of_verbs("CREATE", "CREATECONSUMER"),
+    acl="", repeatable=True, events=events.changed_group, subcommands=XGROUP,
+)  # fmt: skip
+def do_xgroup(context: Context, words: Words) -> Any:
     name = option(words[1])
     if name not in _XGROUP:
         raise subcommand_error("xgroup", words[1])
     function, least, most = _XGROUP[name]
     if not least <= len(words) <= most:
         raise arity_error(f"xgroup|{name.lower()}")
-    return function(node.store, words)
+    return function(context.store, words)
 
 
 # Pending entries
 
 
-def _none_pending(node: Any, words: Words) -> Any:
-    group = group_of(stream(node.store.find(words[1])), words[2])
+def _none_pending(context: Context, words: Words) -> Any:
+    group = group_of(stream(context.store.find(words[1])), words[2])
     if group is not None and not group.deliveries.keys().isdisjoint(map(read_id, words[3:])):
         return NotImplemented
     return 0
 
 
 @COMMANDS.write(
-    "XACK key group id ...",
-    "5.0.0",
-    "Acknowledges pending entries.",
-    level=2,
-    idle=_none_pending,
-    grows=False,
-)
-def do_xack(node: Any, words: Words) -> int:
-    value = stream(node.store.find_for_write(words[1]))
+    "XACK key group id ...", "5.0.0", "Acknowledges pending entries.", level=2, idle=_none_pending,
+    grows=False, fast=True, repeatable=True,
+)  # fmt: skip
+def do_xack(context: Context, words: Words) -> int:
+    value = stream(context.store.find_for_write(words[1]))
     group = group_of(value, words[2])
     if value is None or group is None:
         return 0
@@ -223,15 +230,14 @@ def do_xack(node: Any, words: Words) -> int:
 
 
 @COMMANDS.read(
-    "XPENDING key group [IDLE min-idle-time] [start] [end] [count] [consumer]",
-    "5.0.0",
-    "Lists entries that have not been acknowledged.",
-)
-def do_xpending(node: Any, words: Words) -> Any:
+    "XPENDING key group [IDLE min-idle-time] [start] [end] [count] [consumer]", "5.0.0",
+    "Lists entries that have not been acknowledged.", price=costs.pending,
+)  # fmt: skip
+def do_xpending(context: Context, words: Words) -> Any:
     if len(words) != 3 and not 6 <= len(words) <= 9:
         raise syntax_error()
     if len(words) == 3:
-        return _pending_sums(_looked_up(node, words))
+        return _pending_sums(_looked_up(context, words))
     at, idle_ms = 3, 0
     if option(words[3]) == "IDLE":
         at, idle_ms = 5, integer(words[4])
@@ -239,7 +245,7 @@ def do_xpending(node: Any, words: Words) -> Any:
             raise syntax_error()
     count = max(integer(words[at + 2]), 0)
     start, end = read_start(words[at]), read_end(words[at + 1])
-    group = _looked_up(node, words)
+    group = _looked_up(context, words)
     pending = group.pending
     if at + 3 < len(words):
         consumer = group.consumers.get(words[at + 3])
@@ -247,7 +253,7 @@ def do_xpending(node: Any, words: Words) -> Any:
             return []
         pending = consumer.pending
     found: list[Any] = []
-    now_ms = node.store.now_ms
+    now_ms = context.store.now_ms
     for entry_id in pending.between(start, end + 1, sys.maxsize if idle_ms else count):
         known = group.deliveries[entry_id]
         idle = now_ms - known.time_ms
@@ -259,8 +265,8 @@ def do_xpending(node: Any, words: Words) -> Any:
     return found
 
 
-def _looked_up(node: Any, words: Words) -> Group:
-    group = group_of(stream(node.store.find(words[1])), words[2])
+def _looked_up(context: Context, words: Words) -> Group:
+    group = group_of(stream(context.store.find(words[1])), words[2])
     if group is None:
         raise no_group(words[1], words[2])
     return group
@@ -328,13 +334,11 @@ def _ids_in(words: Words, at: int) -> list[int]:
 @COMMANDS.write(
     "XCLAIM key group consumer min-idle-time id ... [IDLE ms] [TIME unix-time-milliseconds] "
     "[RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
-    "5.0.0",
-    "Hands pending entries over to another consumer.",
-    level=2,
-    grows=False,
-)
-def do_xclaim(node: Any, words: Words) -> list[Any]:
-    store: Store = node.store
+    "5.0.0", "Hands pending entries over to another consumer.", level=2, grows=False, fast=True,
+    repeatable=True, events=events.new_consumers,
+)  # fmt: skip
+def do_xclaim(context: Context, words: Words) -> list[Any]:
+    store = context.store
     value = stream(store.find_for_write(words[1]))
     group = group_of(value, words[2])
     if value is None or group is None:
@@ -364,14 +368,12 @@ def do_xclaim(node: Any, words: Words) -> list[Any]:
 
 
 @COMMANDS.write(
-    "XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]",
-    "6.2.0",
-    "Claims entries that have been pending for too long.",
-    level=2,
-    grows=False,
-)
-def do_xautoclaim(node: Any, words: Words) -> list[Any]:
-    store: Store = node.store
+    "XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]", "6.2.0",
+    "Claims entries that have been pending for too long.", level=2, grows=False, fast=True,
+    key_flags="RW delete", repeatable=True, events=events.new_consumers,
+)  # fmt: skip
+def do_xautoclaim(context: Context, words: Words) -> list[Any]:
+    store = context.store
     idle_ms = integer(words[4], "Invalid min-idle-time argument for XAUTOCLAIM")
     start, count, just_ids = read_start(words[5]), _CLAIMED, False
     at = 6

@@ -10,8 +10,8 @@ from pyraft_fast.protocol.replies import Map, Status
 from pyraft_fast.worker.commands.stream_groups import no_group_of_key, wrong_subcommand
 from pyraft_fast.worker.commands.stream_ids import shown_id
 from pyraft_fast.worker.commands.streams import shown, stream
-from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.data.store import Context, Store
+from pyraft_fast.worker.spec import Commands, sub
 from pyraft_fast.worker.types import Stream
 from pyraft_fast.worker.types.streams import UNKNOWN, Consumer, Group
 from pyraft_fast.worker.words import (
@@ -145,12 +145,19 @@ _XINFO: Final[dict[str, tuple[Any, int, int]]] = {  # handler, minimum and maxim
 }
 
 
+SUBCOMMANDS: Final = (
+    sub("STREAM key [FULL] [COUNT count]", "Describes a stream."),
+    sub("GROUPS key", "Describes the groups of a stream."),
+    sub("CONSUMERS key group", "Describes the consumers of a group."),
+    sub("HELP", "Lists the subcommands.", acl="stream"),
+)  # fmt: skip
+
+
 @COMMANDS.read(
-    "XINFO <STREAM|GROUPS|CONSUMERS|HELP> [key] [group] [FULL] [COUNT count]",
-    "5.0.0",
-    "Describes a stream, its groups, or their consumers.",
-)
-def do_xinfo(node: Any, words: Words) -> Any:
+    "XINFO <STREAM|GROUPS|CONSUMERS|HELP> [key] [group] [FULL] [COUNT count]", "5.0.0",
+    "Describes a stream, its groups, or their consumers.", acl="", subcommands=SUBCOMMANDS,
+)  # fmt: skip
+def do_xinfo(context: Context, words: Words) -> Any:
     name = option(words[1])
     if name == "HELP" and len(words) == 2:
         return [Status(line) for line in _HELP]
@@ -159,7 +166,7 @@ def do_xinfo(node: Any, words: Words) -> Any:
     function, least, most = _XINFO[name]
     if not least <= len(words) <= most:
         raise arity_error(f"xinfo|{name.lower()}")
-    value = stream(node.store.find(words[2]))
+    value = stream(context.store.find(words[2]))
     if value is None:
         raise CommandError("no such key")
-    return function(node.store, value, words)
+    return function(context.store, value, words)

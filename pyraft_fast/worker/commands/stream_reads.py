@@ -7,12 +7,14 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import NIL_ARRAY
+from pyraft_fast.worker import effects
 from pyraft_fast.worker.commands.stream_groups import consumer_of, group_of, no_group
 from pyraft_fast.worker.commands.stream_ids import read_id, shown_id
 from pyraft_fast.worker.commands.streams import shown, stream
-from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.marks import mark
-from pyraft_fast.worker.records import Commands, Keys
+from pyraft_fast.worker.data.store import Context, Store
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import Commands
+from pyraft_fast.worker.syntax import Keys
 from pyraft_fast.worker.types import ByKey, Stream
 from pyraft_fast.worker.types.streams import ID_MAX, Entry, Group
 from pyraft_fast.worker.waiting import Unblocked, Wait
@@ -127,16 +129,14 @@ def _last_id(value: Stream | None, word: Any) -> int:
 
 
 @COMMANDS.read(
-    "XREAD [COUNT count] [BLOCK milliseconds] STREAMS key ... id ...",
-    "5.0.0",
-    "Returns the entries after an id, or waits for new ones.",
-    keys=_KEYS,
-)
-def do_xread(node: Any, words: Words) -> Any:
+    "XREAD [COUNT count] [BLOCK milliseconds] STREAMS key ... id ...", "5.0.0",
+    "Returns the entries after an id, or waits for new ones.", keys=_KEYS, waits_if=_blocks,
+)  # fmt: skip
+def do_xread(context: Context, words: Words) -> Any:
     asked = _asked(words, False)
     values, ids = [], []
     for key, word in zip(asked.keys, asked.ids, strict=True):
-        values.append(stream(node.store.find(key)))
+        values.append(stream(context.store.find(key)))
         ids.append(_last_id(values[-1], word))
     found = ByKey()
     for key, value, last_id in zip(asked.keys, values, ids, strict=True):
@@ -210,16 +210,16 @@ def _wait(asked: Asked) -> Any:
     return wait
 
 
-def _nothing_new(node: Any, words: Words) -> Any:
+def _nothing_new(context: Context, words: Words) -> Any:
     """Answer without the log if there are no new entries."""
     asked = _asked(words, True)
-    for _, value, group, from_id in _groups(node.store, asked):
+    for _, value, group, from_id in _groups(context.store, asked):
         if from_id != _NEW or value.behind(group.last_id, 1):
             return NotImplemented
     return _wait(asked)
 
 
-def _weight(node: Any, words: Words) -> int:
+def _weight(context: Context, words: Words) -> int:
     """Estimate the size of the reply in bytes, from the next few entries.
 
     A request for only a few entries counts as 0, like those for single elements (`weights`).
@@ -232,7 +232,7 @@ def _weight(node: Any, words: Words) -> int:
         return 0
     total = 0
     for key in asked.keys:
-        value = node.store.data.get(key)  # may be packed; see `Store.find`
+        value: Any = context.store.data.get(key)  # may be packed; see `Store.find`
         group = value.groups.get(asked.group) if type(value) is Stream else None
         if group is None:
             continue
@@ -246,17 +246,12 @@ def _weight(node: Any, words: Words) -> int:
 @COMMANDS.write(
     "XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key ... "
     "id ...",
-    "5.0.0",
-    "Returns new entries for a consumer of a group, or waits for some.",
-    keys=_KEYS,
-    level=2,
-    idle=_nothing_new,
-    weigh=_weight,
-    grows=False,
-    access="R",
-)
-def do_xreadgroup(node: Any, words: Words) -> Any:
-    asked, store = _asked(words, True), node.store
+    "5.0.0", "Returns new entries for a consumer of a group, or waits for some.", keys=_KEYS,
+    level=2, idle=_nothing_new, weigh=_weight, grows=False, access="R", effects=effects.group_read,
+    waits_if=_blocks, events=events.new_consumers,
+)  # fmt: skip
+def do_xreadgroup(context: Context, words: Words) -> Any:
+    asked, store = _asked(words, True), context.store
     found = ByKey()
     for key, value, group, from_id in _groups(store, asked):
         if from_id != _NEW:
@@ -292,7 +287,3 @@ def _history(store: Store, value: Stream, group: Group, from_id: int, asked: Ask
         group.deliver(entry_id, consumer, store.now_ms, group.deliveries[entry_id].count + 1)
         value.note(consumer.name, entry_id)
     return found
-
-
-for _handler in (do_xread, do_xreadgroup):
-    mark(_handler, may_wait=True, waits_if=_blocks)

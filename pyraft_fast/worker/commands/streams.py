@@ -14,8 +14,9 @@ from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY
 from pyraft_fast.rdb.streams import BLOCK_ENTRIES
 from pyraft_fast.worker.commands.stream_ids import read_end, read_id, read_start, shown_id
-from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.data.store import Context
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import Commands
 from pyraft_fast.worker.types import Stream
 from pyraft_fast.worker.types.streams import (
     ID_MAX,
@@ -149,12 +150,10 @@ def _next_id(value: Stream, wanted: int, is_open: bool, now_ms: int) -> int:
 
 
 @COMMANDS.write(
-    "XADD key [NOMKSTREAM] [MAXLEN|MINID threshold] [LIMIT count] <*|id> field value ...",
-    "5.0.0",
-    "Appends an entry to a stream.",
-    level=2,
-)
-def do_xadd(node: Any, words: Words) -> Any:
+    "XADD key [NOMKSTREAM] [MAXLEN|MINID threshold] [LIMIT count] <*|id> field value ...", "5.0.0",
+    "Appends an entry to a stream.", level=2, fast=True, repeatable=True, events=events.added_entry,
+)  # fmt: skip
+def do_xadd(context: Context, words: Words) -> Any:
     options = _PLAIN if words[2] == "*" else _options(words, True)
     at, trim, makes, wanted, is_open = options
     fields = list(words[at + 1 :])
@@ -162,7 +161,7 @@ def do_xadd(node: Any, words: Words) -> Any:
         raise arity_error("xadd")
     if wanted == 0 and not is_open:
         raise CommandError("The ID specified in XADD must be greater than 0-0")
-    store: Store = node.store
+    store = context.store
     key = words[1]
     known = stream(store.find_for_write(key))
     if known is None and not makes:
@@ -181,33 +180,33 @@ def do_xadd(node: Any, words: Words) -> Any:
 
 
 @COMMANDS.write(
-    "XTRIM key <MAXLEN|MINID> threshold [LIMIT count]",
-    "5.0.0",
-    "Removes the oldest entries of a stream.",
-    level=2,
-    grows=False,
-)
-def do_xtrim(node: Any, words: Words) -> int:
+    "XTRIM key <MAXLEN|MINID> threshold [LIMIT count]", "5.0.0",
+    "Removes the oldest entries of a stream.", level=2, grows=False, key_flags="RW delete",
+    repeatable=True, events=events.if_counted("xtrim"),
+)  # fmt: skip
+def do_xtrim(context: Context, words: Words) -> int:
     trim = _options(words, False).trim
-    value = stream(node.store.find_for_write(words[1]))
+    value = stream(context.store.find_for_write(words[1]))
     return 0 if value is None or trim is None else trim.run(value)
 
 
-@COMMANDS.write("XDEL key id ...", "5.0.0", "Removes entries of a stream.", level=2, grows=False)
-def do_xdel(node: Any, words: Words) -> int:
-    value = stream(node.store.find_for_write(words[1]))
+@COMMANDS.write(
+    "XDEL key id ...", "5.0.0", "Removes entries of a stream.", level=2, grows=False, fast=True,
+    key_flags="RW delete", repeatable=True, events=events.if_counted("xdel"),
+)  # fmt: skip
+def do_xdel(context: Context, words: Words) -> int:
+    value = stream(context.store.find_for_write(words[1]))
     if value is None:
         return 0
     return sum(map(value.delete, [read_id(word) for word in words[2:]]))
 
 
 @COMMANDS.write(
-    "XSETID key last-id [ENTRIESADDED count] [MAXDELETEDID id]",
-    "5.0.0",
-    "Sets the last id of a stream.",
-    level=2,
-)
-def do_xsetid(node: Any, words: Words) -> bool:
+    "XSETID key last-id [ENTRIESADDED count] [MAXDELETEDID id]", "5.0.0",
+    "Sets the last id of a stream.", level=2, fast=True, repeatable=True,
+    events=events.always("xsetid"),
+)  # fmt: skip
+def do_xsetid(context: Context, words: Words) -> bool:
     last_id, added, deleted_id = read_id(words[2]), -1, 0
     for at in range(3, len(words), 2):
         word = option(words[at])
@@ -223,7 +222,7 @@ def do_xsetid(node: Any, words: Words) -> bool:
                 raise CommandError(
                     "The ID specified in XSETID is smaller than the provided max_deleted_entry_id"
                 )
-    value = stream(node.store.find_for_write(words[1]))
+    value = stream(context.store.find_for_write(words[1]))
     if value is None:
         raise CommandError("no such key")
     if len(value) and last_id < value.entries.blocks[-1][-1][0]:
@@ -238,19 +237,19 @@ def do_xsetid(node: Any, words: Words) -> bool:
     return True
 
 
-@COMMANDS.read("XLEN key", "5.0.0", "Counts the entries of a stream.", access="")
-def do_xlen(node: Any, words: Words) -> int:
-    value = stream(node.store.find(words[1]))
+@COMMANDS.read("XLEN key", "5.0.0", "Counts the entries of a stream.", access="", fast=True)
+def do_xlen(context: Context, words: Words) -> int:
+    value = stream(context.store.find(words[1]))
     return 0 if value is None else len(value)
 
 
-def _range(node: Any, words: Words, start: int, end: int, is_back: bool) -> Any:
+def _range(context: Context, words: Words, start: int, end: int, is_back: bool) -> Any:
     count = -1
     for at in range(4, len(words), 2):
         if option(words[at]) != "COUNT" or at + 1 == len(words):
             raise syntax_error()
         count = max(integer(words[at + 1]), 0)
-    value = stream(node.store.find(words[1]))
+    value = stream(context.store.find(words[1]))
     if value is None:
         return []
     if count == 0:
@@ -260,14 +259,14 @@ def _range(node: Any, words: Words, start: int, end: int, is_back: bool) -> Any:
 
 
 @COMMANDS.read("XRANGE key start end [COUNT count]", "5.0.0", "Returns entries between two ids.")
-def do_xrange(node: Any, words: Words) -> Any:
+def do_xrange(context: Context, words: Words) -> Any:
     start = read_start(words[2])
-    return _range(node, words, start, read_end(words[3]), False)
+    return _range(context, words, start, read_end(words[3]), False)
 
 
 @COMMANDS.read(
     "XREVRANGE key end start [COUNT count]", "5.0.0", "Returns entries between two ids, backwards."
 )
-def do_xrevrange(node: Any, words: Words) -> Any:
+def do_xrevrange(context: Context, words: Words) -> Any:
     start = read_start(words[3])
-    return _range(node, words, start, read_end(words[2]), True)
+    return _range(context, words, start, read_end(words[2]), True)

@@ -13,9 +13,11 @@ from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.limits import BULK_BYTES_MAX
 from pyraft_fast.worker.commands import longdouble
 from pyraft_fast.worker.commands.expiry import deadline_of
-from pyraft_fast.worker.data.store import Key, Store
+from pyraft_fast.worker.data.store import Context, Key, Store
 from pyraft_fast.worker.idle import missing, nothing, present
-from pyraft_fast.worker.records import PAIRS, Commands
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import Commands
+from pyraft_fast.worker.syntax import PAIRS
 from pyraft_fast.worker.weights import of_old, of_old_and_new
 from pyraft_fast.worker.words import (
     INT64_MIN,
@@ -94,10 +96,10 @@ def overwrite(store: Store, key: Key, offset: int, patch: bytes, as_text: bool) 
         store.data.keep(key, text(data) if as_text else data)
 
 
-@COMMANDS.read("GET key", "1.0.0", "Returns a string.")
-def do_get(node: Any, words: Words) -> Any:
+@COMMANDS.read("GET key", "1.0.0", "Returns a string.", fast=True)
+def do_get(context: Context, words: Words) -> Any:
     key = words[1]
-    store: Store = node.store
+    store = context.store
     if key in store.deadlines and not store.check_ttl(key):
         return None
     value = store.data.get(key)  # may be packed; see `Store.find`
@@ -106,10 +108,10 @@ def do_get(node: Any, words: Words) -> Any:
     return shown(store.data.live(key))
 
 
-def _weigh_set(node: Any, words: Words) -> int:
+def _weigh_set(context: Context, words: Words) -> int:
     """Estimate the size of the reply, which is only OK unless GET is given."""
     has_get = any(str(word).upper() == "GET" for word in words[3:])
-    return of_old_and_new(node, words) if has_get else 0
+    return of_old_and_new(context, words) if has_get else 0
 
 
 def _has_nx(words: Words) -> bool:
@@ -120,30 +122,29 @@ def _has_nx(words: Words) -> bool:
     return False
 
 
-def _already_set(node: Any, words: Words) -> Any:
+def _already_set(context: Context, words: Words) -> Any:
     """Answer SET ... NX without the log if the key exists, as it does while a lock is held."""
-    store: Store = node.store
+    store = context.store
     options, unit, when = _read_options(words, 3, "set")
     if "NX" not in options or not store.has(words[1]):
         return NotImplemented
     if unit:
         deadline_of(store, when, unit, "set")  # an invalid expiry is an error even so
-    return do_get(node, words) if "GET" in options else None
+    return do_get(context, words) if "GET" in options else None
+
+
+def _set_access(words: Words) -> str:
+    return "RW" if "GET" in map(option, words[3:]) else "W"
 
 
 @COMMANDS.write(
     "SET key value [NX|XX] [GET] [EX seconds] [PX ms] [EXAT time] [PXAT ms-time] [KEEPTTL]",
-    "1.0.0",
-    "Sets a string.",
-    idle=_already_set,
-    idle_if=_has_nx,
-    idle_least=4,
-    weigh=_weigh_set,
-    weigh_least=4,
-)
-def do_set(node: Any, words: Words) -> Any:
+    "1.0.0", "Sets a string.", idle=_already_set, idle_if=_has_nx, idle_least=4, weigh=_weigh_set,
+    weigh_least=4, key_flags="OW update", access_for=_set_access, events=events.set_string,
+)  # fmt: skip
+def do_set(context: Context, words: Words) -> Any:
     key = words[1]
-    store: Store = node.store
+    store = context.store
     if len(words) == 3:
         store.data[key] = words[2]
         if key in store.deadlines:
@@ -203,14 +204,20 @@ _ALLOWED: Final[dict[str, dict[str, set[str]]]] = {
 }
 
 
-@COMMANDS.write("SETEX key seconds value", "2.0.0", "Sets a string with a time to live.")
-def do_setex(node: Any, words: Words) -> Any:
-    return _set_until(node.store, words, "EX", "setex")
+@COMMANDS.write(
+    "SETEX key seconds value", "2.0.0", "Sets a string with a time to live.", key_flags="OW update",
+    events=events.set_expiring,
+)  # fmt: skip
+def do_setex(context: Context, words: Words) -> Any:
+    return _set_until(context.store, words, "EX", "setex")
 
 
-@COMMANDS.write("PSETEX key milliseconds value", "2.6.0", "Sets a string with a time to live.")
-def do_psetex(node: Any, words: Words) -> Any:
-    return _set_until(node.store, words, "PX", "psetex")
+@COMMANDS.write(
+    "PSETEX key milliseconds value", "2.6.0", "Sets a string with a time to live.",
+    key_flags="OW update", events=events.set_expiring,
+)  # fmt: skip
+def do_psetex(context: Context, words: Words) -> Any:
+    return _set_until(context.store, words, "PX", "psetex")
 
 
 def _set_until(store: Store, words: Words, unit: str, name: str) -> bool:
@@ -220,9 +227,12 @@ def _set_until(store: Store, words: Words, unit: str, name: str) -> bool:
     return True
 
 
-@COMMANDS.write("SETNX key value", "1.0.0", "Sets a key if it does not exist.", idle=present)
-def do_setnx(node: Any, words: Words) -> int:
-    store: Store = node.store
+@COMMANDS.write(
+    "SETNX key value", "1.0.0", "Sets a key if it does not exist.", idle=present, fast=True,
+    key_flags="OW insert", events=events.if_counted("set"),
+)  # fmt: skip
+def do_setnx(context: Context, words: Words) -> int:
+    store = context.store
     if store.has_for_write(words[1]):
         return 0
     store.put(words[1], words[2])
@@ -230,30 +240,22 @@ def do_setnx(node: Any, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "GETSET key value",
-    "1.0.0",
-    "Sets a string and returns the old one.",
-    weigh=of_old_and_new,
-    access="RW",
-)
-def do_getset(node: Any, words: Words) -> Any:
-    store: Store = node.store
+    "GETSET key value", "1.0.0", "Sets a string and returns the old one.", weigh=of_old_and_new,
+    access="RW", fast=True, events=events.always("set"),
+)  # fmt: skip
+def do_getset(context: Context, words: Words) -> Any:
+    store = context.store
     old = _old(store, words[1])
     store.put(words[1], words[2])
     return old
 
 
 @COMMANDS.write(
-    "GETDEL key",
-    "6.2.0",
-    "Returns a string and removes its key.",
-    idle=missing(nothing),
-    weigh=of_old,
-    grows=False,
-    access="RW",
-)
-def do_getdel(node: Any, words: Words) -> Any:
-    store: Store = node.store
+    "GETDEL key", "6.2.0", "Returns a string and removes its key.", idle=missing(nothing),
+    weigh=of_old, grows=False, access="RW", fast=True, key_flags="RW delete", events=events.deleted,
+)  # fmt: skip
+def do_getdel(context: Context, words: Words) -> Any:
+    store = context.store
     old = _old(store, words[1])
     if old is not None:
         store.delete(words[1])
@@ -261,15 +263,12 @@ def do_getdel(node: Any, words: Words) -> Any:
 
 
 @COMMANDS.write(
-    "GETEX key [EX seconds] [PX ms] [EXAT time] [PXAT ms-time] [PERSIST]",
-    "6.2.0",
-    "Returns a string and sets its expiry time.",
-    weigh=of_old,
-    grows=False,
-    access="RW",
-)
-def do_getex(node: Any, words: Words) -> Any:
-    store: Store = node.store
+    "GETEX key [EX seconds] [PX ms] [EXAT time] [PXAT ms-time] [PERSIST]", "6.2.0",
+    "Returns a string and sets its expiry time.", weigh=of_old, grows=False, access="RW", fast=True,
+    events=events.getex,
+)  # fmt: skip
+def do_getex(context: Context, words: Words) -> Any:
+    store = context.store
     key = words[1]
     options, unit, when = _read_options(words, 2, "getex")
     old = _old(store, key)
@@ -285,9 +284,9 @@ def do_getex(node: Any, words: Words) -> Any:
     return old
 
 
-@COMMANDS.read("MGET key ...", "1.0.0", "Returns strings.")
-def do_mget(node: Any, words: Words) -> list[Any]:
-    find = node.store.find
+@COMMANDS.read("MGET key ...", "1.0.0", "Returns strings.", fast=True)
+def do_mget(context: Context, words: Words) -> list[Any]:
+    find = context.store.find
     values = []
     for key in words[1:]:
         value = find(key)
@@ -295,11 +294,14 @@ def do_mget(node: Any, words: Words) -> list[Any]:
     return values
 
 
-@COMMANDS.write("MSET key value ...", "1.0.1", "Sets strings.", keys=PAIRS)
-def do_mset(node: Any, words: Words) -> Any:
+@COMMANDS.write(
+    "MSET key value ...", "1.0.1", "Sets strings.", keys=PAIRS, key_flags="OW update",
+    events=events.set_several,
+)  # fmt: skip
+def do_mset(context: Context, words: Words) -> Any:
     if len(words) % 2 == 0:
         raise arity_error("mset")
-    store: Store = node.store
+    store = context.store
     deadlines, data = store.deadlines, store.data
     if deadlines:
         for key in words[1::2]:
@@ -313,12 +315,13 @@ def do_mset(node: Any, words: Words) -> Any:
 
 
 @COMMANDS.write(
-    "MSETNX key value ...", "1.0.1", "Sets strings if none of the keys exists.", keys=PAIRS
-)
-def do_msetnx(node: Any, words: Words) -> int:
+    "MSETNX key value ...", "1.0.1", "Sets strings if none of the keys exists.", keys=PAIRS,
+    key_flags="OW insert", events=events.set_several,
+)  # fmt: skip
+def do_msetnx(context: Context, words: Words) -> int:
     if len(words) % 2 == 0:
         raise arity_error("msetnx")
-    store: Store = node.store
+    store = context.store
     if any(store.has_for_write(key) for key in words[1::2]):
         return 0
     for key, value in zip(words[1::2], words[2::2], strict=True):
@@ -326,9 +329,12 @@ def do_msetnx(node: Any, words: Words) -> int:
     return 1
 
 
-@COMMANDS.write("APPEND key value", "2.0.0", "Appends to a string.")
-def do_append(node: Any, words: Words) -> int:
-    store: Store = node.store
+@COMMANDS.write(
+    "APPEND key value", "2.0.0", "Appends to a string.", fast=True, key_flags="RW insert",
+    repeatable=True, events=events.always("append"),
+)  # fmt: skip
+def do_append(context: Context, words: Words) -> int:
+    store = context.store
     key = words[1]
     if not store.has_for_write(key):
         store.put(key, words[2])
@@ -353,16 +359,16 @@ def _check_size(size: int) -> None:
         raise CommandError("string exceeds maximum allowed size (proto-max-bulk-len)")
 
 
-@COMMANDS.read("STRLEN key", "2.2.0", "Counts the bytes of a string.", access="")
-def do_strlen(node: Any, words: Words) -> int:
-    return find_string(node.store, words[1]).size
+@COMMANDS.read("STRLEN key", "2.2.0", "Counts the bytes of a string.", access="", fast=True)
+def do_strlen(context: Context, words: Words) -> int:
+    return find_string(context.store, words[1]).size
 
 
 @COMMANDS.read("SUBSTR key start end", "1.0.0", "Returns part of a string.")
 @COMMANDS.read("GETRANGE key start end", "2.4.0", "Returns part of a string.")
-def do_getrange(node: Any, words: Words) -> str:
+def do_getrange(context: Context, words: Words) -> str:
     start, end = integer(words[2]), integer(words[3])
-    view = find_string(node.store, words[1])
+    view = find_string(context.store, words[1])
     if start < 0 and end < 0 and start > end:
         return ""
     size = view.size
@@ -371,9 +377,12 @@ def do_getrange(node: Any, words: Words) -> str:
     return text(view.part(start, end + 1))
 
 
-@COMMANDS.write("SETRANGE key offset value", "2.2.0", "Overwrites bytes of a string.")
-def do_setrange(node: Any, words: Words) -> int:
-    store: Store = node.store
+@COMMANDS.write(
+    "SETRANGE key offset value", "2.2.0", "Overwrites bytes of a string.", pads=True,
+    repeatable=True, events=events.set_range,
+)  # fmt: skip
+def do_setrange(context: Context, words: Words) -> int:
+    store = context.store
     key = words[1]
     offset = integer(words[2])
     if offset < 0:
@@ -387,9 +396,12 @@ def do_setrange(node: Any, words: Words) -> int:
     return max(size, offset + len(patch))
 
 
-@COMMANDS.write("INCR key", "1.0.0", "Adds one to an integer.", access="RW")
-def do_incr(node: Any, words: Words) -> int:
-    store: Store = node.store
+@COMMANDS.write(
+    "INCR key", "1.0.0", "Adds one to an integer.", access="RW", fast=True,
+    events=events.always("incrby"),
+)  # fmt: skip
+def do_incr(context: Context, words: Words) -> int:
+    store = context.store
     key = words[1]
     if key in store.deadlines:
         store.drop_due(key)
@@ -404,22 +416,31 @@ def do_incr(node: Any, words: Words) -> int:
     return value
 
 
-@COMMANDS.write("DECR key", "1.0.0", "Subtracts one from an integer.", access="RW")
-def do_decr(node: Any, words: Words) -> int:
-    return _add(node.store, words[1], -1)
+@COMMANDS.write(
+    "DECR key", "1.0.0", "Subtracts one from an integer.", access="RW", fast=True,
+    events=events.always("incrby"),
+)  # fmt: skip
+def do_decr(context: Context, words: Words) -> int:
+    return _add(context.store, words[1], -1)
 
 
-@COMMANDS.write("INCRBY key increment", "1.0.0", "Adds to an integer.", access="RW")
-def do_incrby(node: Any, words: Words) -> int:
-    return _add(node.store, words[1], integer(words[2]))
+@COMMANDS.write(
+    "INCRBY key increment", "1.0.0", "Adds to an integer.", access="RW", fast=True,
+    events=events.always("incrby"),
+)  # fmt: skip
+def do_incrby(context: Context, words: Words) -> int:
+    return _add(context.store, words[1], integer(words[2]))
 
 
-@COMMANDS.write("DECRBY key decrement", "1.0.0", "Subtracts from an integer.", access="RW")
-def do_decrby(node: Any, words: Words) -> int:
+@COMMANDS.write(
+    "DECRBY key decrement", "1.0.0", "Subtracts from an integer.", access="RW", fast=True,
+    events=events.always("incrby"),
+)  # fmt: skip
+def do_decrby(context: Context, words: Words) -> int:
     amount = integer(words[2])
     if amount == INT64_MIN:
         raise CommandError("decrement would overflow")
-    return _add(node.store, words[1], -amount)
+    return _add(context.store, words[1], -amount)
 
 
 def _add(store: Store, key: Key, amount: int) -> int:
@@ -431,9 +452,12 @@ def _add(store: Store, key: Key, amount: int) -> int:
     return value
 
 
-@COMMANDS.write("INCRBYFLOAT key increment", "2.6.0", "Adds to a number.", access="RW")
-def do_incrbyfloat(node: Any, words: Words) -> str:
-    store: Store = node.store
+@COMMANDS.write(
+    "INCRBYFLOAT key increment", "2.6.0", "Adds to a number.", access="RW", fast=True,
+    argument_steps=500, events=events.always("incrbyfloat"),
+)  # fmt: skip
+def do_incrbyfloat(context: Context, words: Words) -> str:
+    store = context.store
     key = words[1]
     old = _old(store, key)
     value = longdouble.add("0" if old is None else old, words[2])

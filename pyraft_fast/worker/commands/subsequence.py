@@ -11,7 +11,10 @@ from typing import Any, Final, NamedTuple
 from pyraft_fast.errors import CommandError
 from pyraft_fast.worker.commands.bits import bytes_of
 from pyraft_fast.worker.commands.strings import is_string
-from pyraft_fast.worker.records import Commands, Keys
+from pyraft_fast.worker.data.store import Context
+from pyraft_fast.worker.lua import costs
+from pyraft_fast.worker.spec import Commands
+from pyraft_fast.worker.syntax import Keys
 from pyraft_fast.worker.words import Words, integer, option, syntax_error, text
 
 COMMANDS: Final = Commands("string")
@@ -126,13 +129,12 @@ def _count(table: bytes, to: int) -> int:
 
 
 @COMMANDS.read(
-    "LCS key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]",
-    "7.0.0",
-    "Returns the longest common subsequence of two strings.",
-    keys=Keys(1, 2, 1),
-)
-def do_lcs(node: Any, words: Words) -> Any:
-    values = [node.store.find(key) for key in words[1:3]]
+    "LCS key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]", "7.0.0",
+    "Returns the longest common subsequence of two strings.", keys=Keys(1, 2, 1),
+    complexity="O(N*M), where N and M are the lengths of the strings", price=costs.subsequence,
+)  # fmt: skip
+def do_lcs(context: Context, words: Words) -> Any:
+    values = [context.store.find(key) for key in words[1:3]]
     if not all(value is None or is_string(value) for value in values):
         raise CommandError("The specified keys must contain string values")
     options = _read_options(words)

@@ -14,7 +14,8 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.limits import NESTING_MAX
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.data.store import Context
+from pyraft_fast.worker.spec import Commands, not_in_groups
 from pyraft_fast.worker.types import TreeNode
 from pyraft_fast.worker.words import Words, arity_error, is_int64, raw, text
 
@@ -105,14 +106,17 @@ def _entries(words: Words, depth: int) -> TreeNode:
     return _checked(value, depth)  # type: ignore[no-any-return]
 
 
-@COMMANDS.read("TGET path [attribute]", "0.1.0", "Returns attributes of a tree node.", most=2)
-def do_tget(node: Any, words: Words) -> Any:
+@COMMANDS.read(
+    "TGET path [attribute]", "0.1.0", "Returns attributes of a tree node.", most=2,
+    has_any_key=True, group_refusal=not_in_groups,
+)  # fmt: skip
+def do_tget(context: Context, words: Words) -> Any:
     names = _names(words[1])
     if not names:
         if len(words) > 2:
             raise CommandError(NO_ATTRIBUTE)
         return "{}"
-    entries = _node(node.store, names)
+    entries = _node(context.store, names)
     if len(words) == 2:
         attributes = {k: v for k, v in entries.items() if not isinstance(v, dict)}
         return json.dumps(attributes, default=str)
@@ -122,12 +126,15 @@ def do_tget(node: Any, words: Words) -> Any:
     return value if isinstance(value, str) else json.dumps(value, default=str)
 
 
-@COMMANDS.write("TSET path attribute [value ...]", "0.1.0", "Sets attributes of a tree node.")
-def do_tset(node: Any, words: Words) -> bool:
+@COMMANDS.write(
+    "TSET path attribute [value ...]", "0.1.0", "Sets attributes of a tree node.", has_any_key=True,
+    group_refusal=not_in_groups,
+)  # fmt: skip
+def do_tset(context: Context, words: Words) -> bool:
     names = _names(words[1])
     if not names:
         raise CommandError(ROOT)
-    entries = _node(node.store, names, write=True)
+    entries = _node(context.store, names, write=True)
     added = _entries(words, len(names))
     if any(isinstance(entries.get(name), dict) for name in added):
         raise CommandError(NO_OVERWRITE)
@@ -135,19 +142,25 @@ def do_tset(node: Any, words: Words) -> bool:
     return True
 
 
-@COMMANDS.read("TLS [path]", "0.1.0", "Lists the children of a tree node.", most=1)
-def do_tls(node: Any, words: Words) -> list[str]:
+@COMMANDS.read(
+    "TLS [path]", "0.1.0", "Lists the children of a tree node.", most=1, has_any_key=True,
+    group_refusal=not_in_groups,
+)  # fmt: skip
+def do_tls(context: Context, words: Words) -> list[str]:
     names = _names(words[1]) if len(words) > 1 else []
     if names:
-        return [k for k, v in _node(node.store, names).items() if isinstance(v, dict)]
-    store = node.store
+        return [k for k, v in _node(context.store, names).items() if isinstance(v, dict)]
+    store = context.store
     return [key for key in store.live_keys() if isinstance(store.data[key], TreeNode)]
 
 
-@COMMANDS.write("TMK path [attribute value ...]", "0.1.0", "Creates a tree node.")
-def do_tmk(node: Any, words: Words) -> bool:
+@COMMANDS.write(
+    "TMK path [attribute value ...]", "0.1.0", "Creates a tree node.", has_any_key=True,
+    group_refusal=not_in_groups,
+)  # fmt: skip
+def do_tmk(context: Context, words: Words) -> bool:
     names = _names(words[1])
-    store = node.store
+    store = context.store
     if not names:
         raise CommandError(EXISTS)
     parent = _node(store, names[:-1], write=True) if len(names) > 1 else None
@@ -166,11 +179,12 @@ def do_tmk(node: Any, words: Words) -> bool:
 
 
 @COMMANDS.write(
-    "TRM path [attribute ...]", "0.1.0", "Removes a tree node or attributes of it.", grows=False
-)
-def do_trm(node: Any, words: Words) -> bool:
+    "TRM path [attribute ...]", "0.1.0", "Removes a tree node or attributes of it.", grows=False,
+    has_any_key=True, group_refusal=not_in_groups,
+)  # fmt: skip
+def do_trm(context: Context, words: Words) -> bool:
     names = _names(words[1])
-    store = node.store
+    store = context.store
     if not names:
         raise CommandError(ROOT)
     entries = _node(store, names, write=True)

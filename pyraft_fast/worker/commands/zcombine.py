@@ -13,8 +13,10 @@ from typing import Any, Final, NamedTuple
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.worker.commands.zrange import do_zrange
 from pyraft_fast.worker.commands.zsets import zset
-from pyraft_fast.worker.data.store import Key, Store
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.data.store import Context, Key
+from pyraft_fast.worker.lua import costs
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import LOG_LINEAR, Commands
 from pyraft_fast.worker.types import Pairs, RedisSet, SortedSet
 from pyraft_fast.worker.words import Words, integer, number, option, positive, syntax_error
 
@@ -208,68 +210,66 @@ def _reply(result: SortedSet, has_scores: bool) -> Any:
 
 
 @COMMANDS.read(
-    "ZUNION numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]",
-    "6.2.0",
-    "Returns the union of sets.",
-)
-def do_zunion(node: Any, words: Words) -> Any:
-    return _reply(*_combined(node.store.find, words, 1, _union))
+    "ZUNION numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]", "6.2.0",
+    "Returns the union of sets.", complexity=LOG_LINEAR, price=costs.all_elements(40),
+)  # fmt: skip
+def do_zunion(context: Context, words: Words) -> Any:
+    return _reply(*_combined(context.store.find, words, 1, _union))
 
 
 @COMMANDS.read(
-    "ZINTER numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]",
-    "6.2.0",
-    "Returns the intersection of sets.",
-)
-def do_zinter(node: Any, words: Words) -> Any:
-    return _reply(*_combined(node.store.find, words, 1, _inter))
+    "ZINTER numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]", "6.2.0",
+    "Returns the intersection of sets.", complexity=LOG_LINEAR, price=costs.intersection,
+)  # fmt: skip
+def do_zinter(context: Context, words: Words) -> Any:
+    return _reply(*_combined(context.store.find, words, 1, _inter))
 
 
-@COMMANDS.read("ZDIFF numkeys key ... [WITHSCORES]", "6.2.0", "Returns the difference of sets.")
-def do_zdiff(node: Any, words: Words) -> Any:
-    return _reply(*_difference(node.store.find, words, 1, frozenset({"WITHSCORES"})))
+@COMMANDS.read(
+    "ZDIFF numkeys key ... [WITHSCORES]", "6.2.0", "Returns the difference of sets.",
+    complexity=LOG_LINEAR, price=costs.difference,
+)  # fmt: skip
+def do_zdiff(context: Context, words: Words) -> Any:
+    return _reply(*_difference(context.store.find, words, 1, frozenset({"WITHSCORES"})))
 
 
 @COMMANDS.write(
     "ZUNIONSTORE destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>]",
-    "2.0.0",
-    "Stores a union of sorted sets.",
-    level=2,
-    access="W R",
-)
-def do_zunionstore(node: Any, words: Words) -> int:
-    store: Store = node.store
+    "2.0.0", "Stores a union of sorted sets.", level=2, access="W R", key_flags="OW update",
+    complexity=LOG_LINEAR, price=costs.all_elements(40), events=events.stores("zunionstore"),
+)  # fmt: skip
+def do_zunionstore(context: Context, words: Words) -> int:
+    store = context.store
     return store.put_result(words[1], _combined(store.find_for_write, words, 2, _union)[0])
 
 
 @COMMANDS.write(
     "ZINTERSTORE destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>]",
-    "2.0.0",
-    "Stores an intersection of sorted sets.",
-    level=2,
-    access="W R",
-)
-def do_zinterstore(node: Any, words: Words) -> int:
-    store: Store = node.store
+    "2.0.0", "Stores an intersection of sorted sets.", level=2, access="W R", key_flags="OW update",
+    complexity=LOG_LINEAR, price=costs.intersection, events=events.stores("zinterstore"),
+)  # fmt: skip
+def do_zinterstore(context: Context, words: Words) -> int:
+    store = context.store
     return store.put_result(words[1], _combined(store.find_for_write, words, 2, _inter)[0])
 
 
 @COMMANDS.write(
-    "ZDIFFSTORE destination numkeys key ...",
-    "6.2.0",
-    "Stores a difference of sorted sets.",
-    level=2,
-    access="W R",
-)
-def do_zdiffstore(node: Any, words: Words) -> int:
-    store: Store = node.store
+    "ZDIFFSTORE destination numkeys key ...", "6.2.0", "Stores a difference of sorted sets.",
+    level=2, access="W R", key_flags="OW update", complexity=LOG_LINEAR, price=costs.difference,
+    events=events.stores("zdiffstore"),
+)  # fmt: skip
+def do_zdiffstore(context: Context, words: Words) -> int:
+    store = context.store
     return store.put_result(words[1], _difference(store.find_for_write, words, 2, frozenset())[0])
 
 
-@COMMANDS.read("ZINTERCARD numkeys key ... [LIMIT limit]", "7.0.0", "Counts the common members.")
-def do_zintercard(node: Any, words: Words) -> int:
+@COMMANDS.read(
+    "ZINTERCARD numkeys key ... [LIMIT limit]", "7.0.0", "Counts the common members.",
+    complexity=LOG_LINEAR, price=costs.intersection,
+)  # fmt: skip
+def do_zintercard(context: Context, words: Words) -> int:
     keys, rest = _read_keys(words, 1)
-    known = _operands(node.store.find, keys)
+    known = _operands(context.store.find, keys)
     limit = _read_options(rest, len(keys), frozenset({"LIMIT"})).limit
     smallest, *others = sorted(known.values(), key=len)
     shared = (member for member in smallest if all(member in other for other in others))
@@ -277,16 +277,14 @@ def do_zintercard(node: Any, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "ZRANGESTORE destination source min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]",
-    "6.2.0",
-    "Stores a range of a sorted set.",
-    level=2,
-    access="W R",
-)
-def do_zrangestore(node: Any, words: Words) -> int:
+    "ZRANGESTORE destination source min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]", "6.2.0",
+    "Stores a range of a sorted set.", level=2, access="W R", key_flags="OW update",
+    complexity=LOG_LINEAR, price=costs.stored, events=events.stores("zrangestore"),
+)  # fmt: skip
+def do_zrangestore(context: Context, words: Words) -> int:
     if any(option(word) == "WITHSCORES" for word in words[5:]):
         raise syntax_error()
-    store: Store = node.store
-    members = do_zrange(node, words[1:])
+    store = context.store
+    members = do_zrange(context, words[1:])
     source = zset(store.find(words[2])) or SortedSet()
     return store.put_result(words[1], SortedSet((name, source.scores[name]) for name in members))

@@ -12,8 +12,9 @@ from typing import Any, Final, NamedTuple
 from pyraft_fast.errors import CommandError
 from pyraft_fast.worker.commands.lists import clip
 from pyraft_fast.worker.commands.zsets import zset
-from pyraft_fast.worker.data.store import Key, Store
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.data.store import Context, Key, Store
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import Commands
 from pyraft_fast.worker.types import Pairs, SortedSet
 from pyraft_fast.worker.words import (
     FLOAT_CHARS_MAX,
@@ -126,16 +127,16 @@ def _read_options(words: Words, by: str, backwards: bool, modern: bool) -> _Opti
     return _Options(by, backwards, scores, offset, count)
 
 
-def _range(node: Any, words: Words, by: str, backwards: bool, modern: bool = False) -> Any:
+def _range(context: Context, words: Words, by: str, backwards: bool, modern: bool = False) -> Any:
     options = _read_options(words, by, backwards, modern)
     low, high = words[2], words[3]
     if options.by == "RANK":
-        return _by_rank(node, words[1], integer(low), integer(high), options)
+        return _by_rank(context, words[1], integer(low), integer(high), options)
     if options.backwards:
         low, high = high, low
     read, locate = _BOUNDS[options.by]
     bounds = read(low), read(high)
-    value = zset(node.store.find(words[1]))
+    value = zset(context.store.find(words[1]))
     if value is None or options.offset < 0:
         return []
     start, stop = locate(value, *bounds)
@@ -150,8 +151,8 @@ def _range(node: Any, words: Words, by: str, backwards: bool, modern: bool = Fal
     return _shown(value, start, stop, options)
 
 
-def _by_rank(node: Any, key: Key, first: int, last: int, options: _Options) -> Any:
-    value = zset(node.store.find(key))
+def _by_rank(context: Context, key: Key, first: int, last: int, options: _Options) -> Any:
+    value = zset(context.store.find(key))
     if value is None:
         return []
     start, stop = clip(first, last, len(value))
@@ -175,69 +176,67 @@ _BOUNDS: Final[dict[str, tuple[Any, Any]]] = {
 
 
 @COMMANDS.read(
-    "ZRANGE key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
-    "1.2.0",
+    "ZRANGE key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", "1.2.0",
     "Returns a range.",
-)
-def do_zrange(node: Any, words: Words) -> Any:
-    return _range(node, words, "RANK", backwards=False, modern=True)
+)  # fmt: skip
+def do_zrange(context: Context, words: Words) -> Any:
+    return _range(context, words, "RANK", backwards=False, modern=True)
 
 
 @COMMANDS.read("ZREVRANGE key start stop [WITHSCORES]", "1.2.0", "Returns a range in reverse.")
-def do_zrevrange(node: Any, words: Words) -> Any:
-    return _range(node, words, "RANK", backwards=True)
+def do_zrevrange(context: Context, words: Words) -> Any:
+    return _range(context, words, "RANK", backwards=True)
 
 
 @COMMANDS.read(
-    "ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]",
-    "1.0.5",
+    "ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]", "1.0.5",
     "Returns a range by score.",
-)
-def do_zrangebyscore(node: Any, words: Words) -> Any:
-    return _range(node, words, "SCORE", backwards=False)
+)  # fmt: skip
+def do_zrangebyscore(context: Context, words: Words) -> Any:
+    return _range(context, words, "SCORE", backwards=False)
 
 
 @COMMANDS.read(
-    "ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]",
-    "2.2.0",
+    "ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]", "2.2.0",
     "Returns a range by score, in reverse.",
-)
-def do_zrevrangebyscore(node: Any, words: Words) -> Any:
-    return _range(node, words, "SCORE", backwards=True)
+)  # fmt: skip
+def do_zrevrangebyscore(context: Context, words: Words) -> Any:
+    return _range(context, words, "SCORE", backwards=True)
 
 
 @COMMANDS.read("ZRANGEBYLEX key min max [LIMIT offset count]", "2.8.9", "Returns a lexical range.")
-def do_zrangebylex(node: Any, words: Words) -> Any:
-    return _range(node, words, "LEX", backwards=False)
+def do_zrangebylex(context: Context, words: Words) -> Any:
+    return _range(context, words, "LEX", backwards=False)
 
 
 @COMMANDS.read(
-    "ZREVRANGEBYLEX key max min [LIMIT offset count]",
-    "2.8.9",
+    "ZREVRANGEBYLEX key max min [LIMIT offset count]", "2.8.9",
     "Returns a lexical range in reverse.",
-)
-def do_zrevrangebylex(node: Any, words: Words) -> Any:
-    return _range(node, words, "LEX", backwards=True)
+)  # fmt: skip
+def do_zrevrangebylex(context: Context, words: Words) -> Any:
+    return _range(context, words, "LEX", backwards=True)
 
 
-def _count(node: Any, words: Words, by: str) -> int:
+def _count(context: Context, words: Words, by: str) -> int:
     read, locate = _BOUNDS[by]
     bounds = read(words[2]), read(words[3])
-    value = zset(node.store.find(words[1]))
+    value = zset(context.store.find(words[1]))
     if value is None:
         return 0
     start, stop = locate(value, *bounds)
     return int(max(0, stop - start))
 
 
-@COMMANDS.read("ZCOUNT key min max", "2.0.0", "Counts the members in a range of scores.")
-def do_zcount(node: Any, words: Words) -> int:
-    return _count(node, words, "SCORE")
+@COMMANDS.read("ZCOUNT key min max", "2.0.0", "Counts the members in a range of scores.", fast=True)
+def do_zcount(context: Context, words: Words) -> int:
+    return _count(context, words, "SCORE")
 
 
-@COMMANDS.read("ZLEXCOUNT key min max", "2.8.9", "Counts the members in a lexical range.")
-def do_zlexcount(node: Any, words: Words) -> int:
-    return _count(node, words, "LEX")
+@COMMANDS.read(
+    "ZLEXCOUNT key min max", "2.8.9", "Counts the members in a lexical range.", fast=True
+)
+def do_zlexcount(context: Context, words: Words) -> int:
+    return _count(context, words, "LEX")
 
 
 def _remove(store: Store, key: Key, value: SortedSet, start: int, stop: int) -> int:
@@ -249,29 +248,38 @@ def _remove(store: Store, key: Key, value: SortedSet, start: int, stop: int) -> 
     return removed
 
 
-@COMMANDS.write("ZREMRANGEBYRANK key start stop", "2.0.0", "Removes a range of ranks.", grows=False)
-def do_zremrangebyrank(node: Any, words: Words) -> int:
+@COMMANDS.write(
+    "ZREMRANGEBYRANK key start stop", "2.0.0", "Removes a range of ranks.", grows=False,
+    key_flags="RW delete", repeatable=True, events=events.if_counted("zremrangebyrank"),
+)  # fmt: skip
+def do_zremrangebyrank(context: Context, words: Words) -> int:
     first, last = integer(words[2]), integer(words[3])
-    value = zset(node.store.find_for_write(words[1]))
+    value = zset(context.store.find_for_write(words[1]))
     if value is None:
         return 0
-    return _remove(node.store, words[1], value, *clip(first, last, len(value)))
+    return _remove(context.store, words[1], value, *clip(first, last, len(value)))
 
 
-def _remove_by(node: Any, words: Words, by: str) -> int:
+def _remove_by(context: Context, words: Words, by: str) -> int:
     read, locate = _BOUNDS[by]
     bounds = read(words[2]), read(words[3])
-    value = zset(node.store.find_for_write(words[1]))
+    value = zset(context.store.find_for_write(words[1]))
     if value is None:
         return 0
-    return _remove(node.store, words[1], value, *locate(value, *bounds))
+    return _remove(context.store, words[1], value, *locate(value, *bounds))
 
 
-@COMMANDS.write("ZREMRANGEBYSCORE key min max", "1.2.0", "Removes a range of scores.", grows=False)
-def do_zremrangebyscore(node: Any, words: Words) -> int:
-    return _remove_by(node, words, "SCORE")
+@COMMANDS.write(
+    "ZREMRANGEBYSCORE key min max", "1.2.0", "Removes a range of scores.", grows=False,
+    key_flags="RW delete", repeatable=True, events=events.if_counted("zremrangebyscore"),
+)  # fmt: skip
+def do_zremrangebyscore(context: Context, words: Words) -> int:
+    return _remove_by(context, words, "SCORE")
 
 
-@COMMANDS.write("ZREMRANGEBYLEX key min max", "2.8.9", "Removes a lexical range.", grows=False)
-def do_zremrangebylex(node: Any, words: Words) -> int:
-    return _remove_by(node, words, "LEX")
+@COMMANDS.write(
+    "ZREMRANGEBYLEX key min max", "2.8.9", "Removes a lexical range.", grows=False,
+    key_flags="RW delete", repeatable=True, events=events.if_counted("zremrangebylex"),
+)  # fmt: skip
+def do_zremrangebylex(context: Context, words: Words) -> int:
+    return _remove_by(context, words, "LEX")

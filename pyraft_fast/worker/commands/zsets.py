@@ -11,9 +11,11 @@ from typing import Any, Final
 from pyraft_fast._resp import float_digits
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.worker.commands.picks import pick_places
-from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.data.store import Context, Store
 from pyraft_fast.worker.idle import has_none, missing
-from pyraft_fast.worker.records import Commands
+from pyraft_fast.worker.lua import costs
+from pyraft_fast.worker.notifications import events
+from pyraft_fast.worker.spec import ITERATION, Commands
 from pyraft_fast.worker.types import Pairs, SortedSet
 from pyraft_fast.worker.weights import of_highest, of_lowest
 from pyraft_fast.worker.words import (
@@ -43,9 +45,12 @@ def zset(value: Any) -> SortedSet | None:
     raise WrongType
 
 
-@COMMANDS.write("ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member ...", "1.2.0", "Adds members.")
-def do_zadd(node: Any, words: Words) -> Any:
-    store: Store = node.store
+@COMMANDS.write(
+    "ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member ...", "1.2.0", "Adds members.", fast=True,
+    repeatable=True, events=events.added_scores,
+)  # fmt: skip
+def do_zadd(context: Context, words: Words) -> Any:
+    store = context.store
     key = words[1]
     if len(words) != 4 or option(words[2]) in _ZADD_OPTIONS:
         return _zadd_with_options(store, words)
@@ -111,9 +116,12 @@ def _allowed(options: set[str], old: float | None, score: float) -> bool:
     )
 
 
-@COMMANDS.write("ZINCRBY key increment member", "1.2.0", "Adds to a score.", access="RW")
-def do_zincrby(node: Any, words: Words) -> float:
-    store, key, member = node.store, words[1], words[3]
+@COMMANDS.write(
+    "ZINCRBY key increment member", "1.2.0", "Adds to a score.", access="RW", fast=True,
+    repeatable=True, events=events.added_scores,
+)  # fmt: skip
+def do_zincrby(context: Context, words: Words) -> float:
+    store, key, member = context.store, words[1], words[3]
     if option(words[2]) in _ZADD_OPTIONS:  # Redis parses it as ZADD with INCR
         raise syntax_error()
     amount = number(words[2])
@@ -132,10 +140,11 @@ def _scores(value: Any) -> dict[Any, float]:
 
 
 @COMMANDS.write(
-    "ZREM key member ...", "1.2.0", "Removes members.", idle=has_none(_scores), grows=False
-)
-def do_zrem(node: Any, words: Words) -> int:
-    store: Store = node.store
+    "ZREM key member ...", "1.2.0", "Removes members.", idle=has_none(_scores), grows=False,
+    fast=True, key_flags="RW delete", repeatable=True, events=events.if_counted("zrem"),
+)  # fmt: skip
+def do_zrem(context: Context, words: Words) -> int:
+    store = context.store
     value = zset(store.find_for_write(words[1]))
     if value is None:
         return 0
@@ -145,61 +154,57 @@ def do_zrem(node: Any, words: Words) -> int:
     return removed
 
 
-@COMMANDS.read("ZSCORE key member", "1.2.0", "Returns a score.")
-def do_zscore(node: Any, words: Words) -> float | None:
-    value = zset(node.store.find(words[1]))
+@COMMANDS.read("ZSCORE key member", "1.2.0", "Returns a score.", fast=True)
+def do_zscore(context: Context, words: Words) -> float | None:
+    value = zset(context.store.find(words[1]))
     return None if value is None else value.score(words[2])
 
 
-@COMMANDS.read("ZMSCORE key member ...", "6.2.0", "Returns scores.")
-def do_zmscore(node: Any, words: Words) -> list[float | None]:
-    value = zset(node.store.find(words[1])) or SortedSet()
+@COMMANDS.read("ZMSCORE key member ...", "6.2.0", "Returns scores.", fast=True)
+def do_zmscore(context: Context, words: Words) -> list[float | None]:
+    value = zset(context.store.find(words[1])) or SortedSet()
     return [value.score(member) for member in words[2:]]
 
 
-@COMMANDS.read("ZCARD key", "1.2.0", "Counts the members.", access="")
-def do_zcard(node: Any, words: Words) -> int:
-    value = zset(node.store.find(words[1]))
+@COMMANDS.read("ZCARD key", "1.2.0", "Counts the members.", access="", fast=True)
+def do_zcard(context: Context, words: Words) -> int:
+    value = zset(context.store.find(words[1]))
     return 0 if value is None else len(value)
 
 
-@COMMANDS.read("ZRANK key member", "2.0.0", "Returns a member's rank from the lowest score.")
-def do_zrank(node: Any, words: Words) -> int | None:
-    value = zset(node.store.find(words[1]))
+@COMMANDS.read(
+    "ZRANK key member", "2.0.0", "Returns a member's rank from the lowest score.", fast=True
+)
+def do_zrank(context: Context, words: Words) -> int | None:
+    value = zset(context.store.find(words[1]))
     return None if value is None else value.rank(words[2])
 
 
-@COMMANDS.read("ZREVRANK key member", "2.0.0", "Returns a member's rank from the highest score.")
-def do_zrevrank(node: Any, words: Words) -> int | None:
-    value = zset(node.store.find(words[1]))
+@COMMANDS.read(
+    "ZREVRANK key member", "2.0.0", "Returns a member's rank from the highest score.", fast=True
+)
+def do_zrevrank(context: Context, words: Words) -> int | None:
+    value = zset(context.store.find(words[1]))
     rank = None if value is None else value.rank(words[2])
     return None if value is None or rank is None else len(value) - 1 - rank
 
 
 @COMMANDS.write(
-    "ZPOPMIN key [count]",
-    "5.0.0",
-    "Removes the members with the lowest scores.",
-    idle=missing(list),
-    weigh=of_lowest,
-    grows=False,
-    access="RW",
-)
-def do_zpopmin(node: Any, words: Words) -> Any:
-    return _pop(node.store, words, 0)
+    "ZPOPMIN key [count]", "5.0.0", "Removes the members with the lowest scores.",
+    idle=missing(list), weigh=of_lowest, grows=False, access="RW", fast=True, key_flags="RW delete",
+    repeatable=True, events=events.if_returned("zpopmin"),
+)  # fmt: skip
+def do_zpopmin(context: Context, words: Words) -> Any:
+    return _pop(context.store, words, 0)
 
 
 @COMMANDS.write(
-    "ZPOPMAX key [count]",
-    "5.0.0",
-    "Removes the members with the highest scores.",
-    idle=missing(list),
-    weigh=of_highest,
-    grows=False,
-    access="RW",
-)
-def do_zpopmax(node: Any, words: Words) -> Any:
-    return _pop(node.store, words, -1)
+    "ZPOPMAX key [count]", "5.0.0", "Removes the members with the highest scores.",
+    idle=missing(list), weigh=of_highest, grows=False, access="RW", fast=True,
+    key_flags="RW delete", repeatable=True, events=events.if_returned("zpopmax"),
+)  # fmt: skip
+def do_zpopmax(context: Context, words: Words) -> Any:
+    return _pop(context.store, words, -1)
 
 
 def _pop(store: Store, words: Words, place: int) -> Any:
@@ -221,19 +226,19 @@ def _pop(store: Store, words: Words, place: int) -> Any:
 
 
 @COMMANDS.read("ZRANDMEMBER key [count] [WITHSCORES]", "6.2.0", "Returns random members.")
-def do_zrandmember(node: Any, words: Words) -> Any:
+def do_zrandmember(context: Context, words: Words) -> Any:
     count = count_of(words[2]) if len(words) > 2 else 1
     if len(words) > 4 or (len(words) == 4 and option(words[3]) != "WITHSCORES"):
         raise syntax_error()
     if len(words) == 4 and abs(count) > INT64_MAX // 2:
         raise CommandError(OUT_OF_RANGE)
-    value = zset(node.store.find(words[1])) or SortedSet()
+    value = zset(context.store.find(words[1])) or SortedSet()
     if len(words) == 2:
         if not value:
             return None
-        place = int(node.random.random() * len(value))
+        place = int(context.random.random() * len(value))
         return value.members(place, place + 1)[0]
-    places = pick_places(node, len(value), count)
+    places = pick_places(context, len(value), count)
     if len(places) > len(value) // _LOOKED_UP_MAX:
         members = value.members(0, len(value))
         members = [members[place] for place in places]
@@ -245,10 +250,11 @@ def do_zrandmember(node: Any, words: Words) -> Any:
 
 
 @COMMANDS.read(
-    "ZSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over members.", pages=True
-)
-def do_zscan(node: Any, words: Words) -> list[Any]:
-    store: Store = node.store
+    "ZSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over members.", pages=True,
+    complexity=ITERATION, price=costs.page,
+)  # fmt: skip
+def do_zscan(context: Context, words: Words) -> list[Any]:
+    store = context.store
     cursor = read_cursor(words[2])
     value = zset(store.find(words[1]))
     if value is None:

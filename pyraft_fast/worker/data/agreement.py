@@ -4,7 +4,7 @@ Different releases apply the same log, during a rolling upgrade and after a rest
 agreement entries, which define the commands that follow them:
 
     level      what our own commands do to the data: 1 is release 02851c3, 2 is release 147e794.
-               A write command's record names the level that introduced it (`records`)
+               A write command's spec names the level that introduced it
     commands   for each of the program's write commands, the version in force or who lacks it
     shift_ms   how far the wall clock is ahead of the log's clock; see `worker.clock`
 

@@ -24,7 +24,6 @@ from pyraft_fast.limits import DATABASES_MAX, NAME_LENGTH_MAX
 from pyraft_fast.worker.acl.users import Users
 from pyraft_fast.worker.data.codes import DATABASE
 from pyraft_fast.worker.gate import Gate
-from pyraft_fast.worker.marks import mark, marks_of
 from pyraft_fast.worker.words import int32
 
 if TYPE_CHECKING:
@@ -77,7 +76,6 @@ def within(function: Callable[..., Any], number: int) -> Callable[..., Any]:
     def handler(node: Any, words: Any) -> Any:
         return function(inside(node, number), words)
 
-    mark(handler, **marks_of(function)._asdict())
     return handler
 
 

@@ -27,7 +27,8 @@ from __future__ import annotations
 import heapq
 import sys
 from collections.abc import Callable, Iterator, MutableMapping
-from typing import Any, Final
+from random import Random
+from typing import Any, Final, Protocol
 
 from pyraft_fast import _digest
 from pyraft_fast._elements import count_between
@@ -468,6 +469,18 @@ class Store:
         self.data[key] = value
         if deadline is not None:
             self.set_deadline(key, deadline)
+
+
+class Context(Protocol):
+    """What a built-in command may use. In a write, all of it is the same on every node."""
+
+    @property
+    def store(self) -> Store:
+        """The selected database."""
+
+    @property
+    def random(self) -> Random:
+        """Random numbers, seeded by the command's place in the log."""
 
 
 class Dump:

@@ -6,30 +6,31 @@ from typing import Final
 
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.worker.acl.acting import denial_in_script
+from pyraft_fast.worker.acl.user import User
 from pyraft_fast.worker.acl.users import Users
 from pyraft_fast.worker.gate import Caller, Signature
-from pyraft_fast.worker.records import OURS
+from pyraft_fast.worker.spec import SPECS
 from pyraft_fast.worker.words import Words
 
 
 class ScriptCaller(Caller):
-    """The sender of `redis.call`. Pass `users` if a restricted user is running the script."""
+    """The sender of `redis.call`. `acting` is the restricted user who runs the script, if any."""
 
-    def __init__(self, may_write: bool, users: Users | None = None) -> None:
+    def __init__(self, may_write: bool, acting: tuple[Users, User] | None = None) -> None:
         super().__init__(is_nested=True)
-        self.is_restricted = users is not None or not may_write
+        self.is_restricted = acting is not None or not may_write
         self._may_write = may_write
-        self._users = users
+        self._acting = acting
 
     def malformed(self, command: Signature | None, words: Words) -> RaftException:
         if command is not None:
             return CommandError("Wrong number of args calling Redis command from script")
-        if words[0].lower() in OURS:
+        if words[0].lower() in SPECS:
             return CommandError("This Redis command is not allowed from script")
         return CommandError("Unknown Redis command called from script")
 
     def denial(self, command: Signature, words: Words) -> RaftException | None:
-        error = None if self._users is None else denial_in_script(self._users, words)
+        error = None if self._acting is None else denial_in_script(*self._acting, words)
         if error is None and command.write and not self._may_write:
             return CommandError("Write commands are not allowed from read-only scripts.")
         return error

@@ -14,6 +14,7 @@ from typing import Any, Final
 from pyraft_fast._elements import HashOrder
 from pyraft_fast.errors import CommandError
 from pyraft_fast.worker.data.scans import HASHES, Scans
+from pyraft_fast.worker.data.store import Context
 from pyraft_fast.worker.lua.costs import string_bytes
 from pyraft_fast.worker.types import SortedSet, Stream
 from pyraft_fast.worker.words import (
@@ -44,14 +45,14 @@ class ScriptScans(Scans):
         self._copies: dict[Any, tuple[dict[Any, None], HashOrder]] = {}
         self.steps = 0
 
-    def run(self, handler: Handler, node: Any, words: Words) -> Any:
+    def run(self, handler: Handler, context: Context, words: Words) -> Any:
         """Run a command of the SCAN family with these cursors."""
         self.steps = 0
-        shared, node.store.scans = node.store.scans, self
+        shared, context.store.scans = context.store.scans, self
         try:
-            return handler(node, words)
+            return handler(context, words)
         finally:
-            node.store.scans = shared
+            context.store.scans = shared
 
     def _step(
         self, name: Any, source: dict[Any, Any], cursor: int, count: int
@@ -67,7 +68,7 @@ class ScriptScans(Scans):
         return after, sorted((one for one in page if one in source), key=str)
 
 
-def memory_usage(node: Any, words: Words) -> int | None:
+def memory_usage(context: Context, words: Words) -> int | None:
     """MEMORY USAGE, estimated from the content of a key alone. It always takes five samples."""
     if option(words[1]) != "USAGE":
         raise CommandError("This Redis command is not allowed from script")
@@ -78,10 +79,10 @@ def memory_usage(node: Any, words: Words) -> int | None:
             raise syntax_error()
         positive(words[at + 1], "syntax error")
     key = words[2]
-    if node.store.kind(key) is None:
+    if context.store.kind(key) is None:
         return None
-    size = string_bytes(node, key)
-    return _text_bytes(key) + (_elements_bytes(node.store.find(key)) if size is None else size)
+    size = string_bytes(context, key)
+    return _text_bytes(key) + (_elements_bytes(context.store.find(key)) if size is None else size)
 
 
 def _elements_bytes(value: Any) -> int:

@@ -12,21 +12,14 @@ from typing import TYPE_CHECKING, Any, Final
 from pyraft_fast._memory import Uses, Using
 from pyraft_fast.worker.notifications.channels import Channels
 from pyraft_fast.worker.notifications.events import EXPIRED, Events
-from pyraft_fast.worker.records import OURS, Keys
+from pyraft_fast.worker.spec import CommandSpec
+from pyraft_fast.worker.syntax import NO_KEYS, ONE_KEY
 from pyraft_fast.worker.words import Handler, Words
 
 if TYPE_CHECKING:
     from pyraft_fast.worker.data.store import Key
 
-# These do not count as an access for eviction. Command records cannot tell: STRLEN does count.
-LOOKING: Final = frozenset(
-    {"del", "exists", "expiretime", "memory", "object", "pexpiretime", "pttl", "raft.evict", "ttl"}
-    | {"type", "unlink"}
-)
-ONE_KEY: Final = Keys(1, 1, 1)
 TICKS_PER_SECOND: Final = {"lru": 10.0, "lfu": 1 / 60}  # resolution of the access clock
-# The commands inside these are observed instead.
-CARRYING: Final = frozenset({"raft.once"})
 
 
 class Changes:
@@ -73,28 +66,29 @@ class Changes:
             return 0
         return int((uses.now - max(uses.worth(key), uses.began)) / TICKS_PER_SECOND["lru"])
 
-    def _using(self, name: str, function: Handler) -> Handler:
-        if self._uses is None or name in LOOKING:
+    def _using(self, spec: CommandSpec, function: Handler) -> Handler:
+        if self._uses is None or not spec.is_use:
             return function
-        keys = OURS[name].keys if name in OURS else ONE_KEY  # a guess for a program's commands
+        is_known = spec.is_built_in or spec.keys != NO_KEYS
+        keys = spec.keys if is_known else ONE_KEY  # a guess for a program's commands
         return Using(function, self._uses, None if keys == ONE_KEY else keys.of)
 
-    def observed(self, name: str, function: Handler) -> Handler:
+    def observed(self, spec: CommandSpec, function: Handler) -> Handler:
         """Wrap the handler of a logged write for all active observers."""
-        if name in CARRYING:
+        if spec.name == "raft.once":  # the command inside is observed instead
             return function
-        function = self._using(name, self.telling(name, function))
-        return self._noting(name, function) if self._is_tracked else function
+        function = self._using(spec, self.telling(spec, function))
+        return self._noting(spec, function) if self._is_tracked else function
 
-    def telling(self, name: str, function: Handler) -> Handler:
+    def telling(self, spec: CommandSpec, function: Handler) -> Handler:
         """Wrap a write for keyspace events only, as needed inside a script."""
-        return self.events.telling(name, function) if self.is_heard else function
+        return self.events.telling(spec, function) if self.is_heard else function
 
-    def observed_read(self, name: str, function: Handler) -> Handler:
+    def observed_read(self, spec: CommandSpec, function: Handler) -> Handler:
         """Wrap the handler of a read for all active observers."""
         if self.is_heard:
-            function = self.events.telling_misses(name, function)
-        return self._using(name, function)
+            function = self.events.telling_misses(spec, function)
+        return self._using(spec, function)
 
     def expired(self, key: Key, database: int | str) -> None:
         """Report that a key has expired."""
@@ -114,8 +108,8 @@ class Changes:
     def _is_tracked(self) -> bool:
         return self.tracking is not None and bool(self.tracking.clients)
 
-    def _noting(self, name: str, function: Handler) -> Handler:
-        changes_in_place = name not in OURS or not OURS[name].copies
+    def _noting(self, spec: CommandSpec, function: Handler) -> Handler:
+        changes_in_place = not (spec.is_built_in and spec.copies)
 
         def run_on_one_key(node: Any, words: Words) -> Any:
             notes = node.store.notes
@@ -137,8 +131,8 @@ class Changes:
             finally:
                 self._is_noting = False
                 seen = [each.take_seen() for each in notes]
-                is_known = name != "swapdb" and None not in seen
+                is_known = spec.keyspace != "swap" and None not in seen
                 self.tracking.changed([key for keys in seen for key in keys] if is_known else None)
 
-        stays_in_database = name in OURS and OURS[name].keys == ONE_KEY and name != "move"
+        stays_in_database = spec.is_built_in and spec.keys == ONE_KEY and spec.name != "move"
         return run_on_one_key if stays_in_database else run

@@ -1,8 +1,8 @@
 """Keyspace notifications for Redis' commands.
 
 Names and order match Redis 7 (https://redis.io/docs/latest/develop/use/keyspace-notifications/).
-Each node publishes them as it applies an entry. A command's rule in `RULES` derives its events from
-the reply and from the keys before and after it.
+Each node publishes them as it applies an entry. The `Rule` in a command's spec derives its events
+from the reply and from the keys before and after it.
 
 Nothing here runs unless events are both configured and subscribed to. An error here never fails the
 command, because a script would then behave differently on nodes with subscribers.
@@ -16,8 +16,9 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyraft_fast.protocol.replies import NIL_ARRAY
 from pyraft_fast.settings import EVENTS
+from pyraft_fast.worker.effects import POPS
 from pyraft_fast.worker.notifications.channels import Channels
-from pyraft_fast.worker.records import OURS
+from pyraft_fast.worker.spec import CommandSpec
 from pyraft_fast.worker.types import RedisSet, SortedSet, Stream
 from pyraft_fast.worker.waiting import Wait
 from pyraft_fast.worker.words import Handler, Words, raw
@@ -31,6 +32,10 @@ logger = logging.getLogger(__name__)
 GENERIC, STRING, LIST, SET, HASH, ZSET, STREAM, EXPIRED, EVICTED, NEW, MISS = "g$lshztxenm"
 
 Event = tuple[str, str, Any] | tuple[str, str, Any, int | str]  # class, name, key, other database
+_KINDS: Final = {
+    "string": STRING, "bitmap": STRING, "hyperloglog": STRING, "list": LIST, "set": SET,
+    "hash": HASH, "sorted-set": ZSET, "geo": ZSET, "stream": STREAM,
+}  # fmt: skip
 ENDS: Final = frozenset({"EX", "PX", "EXAT", "PXAT"})  # words that give a string a deadline
 ZADD_OPTIONS: Final = frozenset({"NX", "XX", "GT", "LT", "CH", "INCR"})
 
@@ -38,10 +43,12 @@ ZADD_OPTIONS: Final = frozenset({"NX", "XX", "GT", "LT", "CH", "INCR"})
 class Look:
     """Compares a command's keys before and after it runs."""
 
-    __slots__ = ("before", "deadline", "store", "was", "words")
+    __slots__ = ("before", "deadline", "kind", "spec", "store", "was", "words")
 
-    def __init__(self, store: Store, words: Words) -> None:
+    def __init__(self, spec: CommandSpec, store: Store, words: Words) -> None:
         data = store.data
+        self.spec = spec
+        self.kind = _KINDS.get(spec.group, GENERIC)
         self.store = store
         self.words: Words = words
         self.was = {  # any word may be a key
@@ -79,29 +86,16 @@ class Look:
             yield GENERIC, "del", key
 
 
-Rule = Callable[[Look, Any], Iterator[Event]]
+class Rule(NamedTuple):
+    """Derives a write's events from its reply. `before` computes `Look.before`."""
+
+    events: Callable[[Look, Any], Iterator[Event]]
+    before: Callable[[Look], Any] | None = None
 
 
 def _lives(store: Store, key: Key) -> bool:
     deadline = dict.get(store.deadlines, key)
     return deadline is None or not store.is_due(deadline)
-
-
-# Tests for whether a single-key command changed its key
-
-
-def _always(look: Look, reply: Any) -> bool:
-    return True
-
-
-def _counts(look: Look, reply: Any) -> bool:
-    """For commands that return the number of changes."""
-    return bool(reply > 0)
-
-
-def _gives(look: Look, reply: Any) -> bool:
-    """For commands that return what they removed."""
-    return reply is not None and (isinstance(reply, str) or len(reply) > 0)
 
 
 def _differs(look: Look, reply: Any) -> bool:
@@ -119,22 +113,44 @@ def _writes_bits(look: Look, reply: Any) -> bool:
     return any(answer is not None for answer in reply) and _differs(look, reply)
 
 
-def _one(kind: str, name: str, has_changed: Callable[[Look, Any], bool] = _always) -> Rule:
-    """The rule of a command that changes its first key."""
+def when(name: str, has_changed: Callable[[Look, Any], bool]) -> Rule:
+    """The rule of a command that may change its first key."""
 
     def rule(look: Look, reply: Any) -> Iterator[Event]:
         if has_changed(look, reply):
-            yield from look.changed(look.words[1], kind, name)
+            yield from look.changed(look.words[1], look.kind, name)
         else:
             yield from look.created(look.words[1])
 
-    return rule
+    return Rule(rule)
+
+
+def always(name: str) -> Rule:
+    """For a command that always changes its first key."""
+    return when(name, lambda look, reply: True)
+
+
+def if_counted(name: str) -> Rule:
+    """For a command that returns the number of changes."""
+    return when(name, lambda look, reply: reply > 0)
+
+
+def if_returned(name: str) -> Rule:
+    """For a command that returns what it removed."""
+    return when(name, lambda look, reply: isinstance(reply, str) or bool(reply))
+
+
+set_range: Final = when("setrange", lambda look, reply: str(look.words[3]) != "")
+set_bit: Final = when("setbit", _differs)
+set_bits: Final = when("setbit", _writes_bits)
 
 
 # Commands with rules of their own
 
 
-def _set(look: Look, reply: Any) -> Iterator[Event]:
+@Rule
+def set_string(look: Look, reply: Any) -> Iterator[Event]:
+    """For SET."""
     key, options = look.words[1], _upper(look.words[3:])
     if ("NX" in options and key in look.was) or ("XX" in options and key not in look.was):
         return
@@ -143,12 +159,16 @@ def _set(look: Look, reply: Any) -> Iterator[Event]:
         yield GENERIC, "expire", key
 
 
-def _setex(look: Look, reply: Any) -> Iterator[Event]:
+@Rule
+def set_expiring(look: Look, reply: Any) -> Iterator[Event]:
+    """For SETEX and PSETEX."""
     yield from look.changed(look.words[1], STRING, "set")
     yield GENERIC, "expire", look.words[1]
 
 
-def _mset(look: Look, reply: Any) -> Iterator[Event]:
+@Rule
+def set_several(look: Look, reply: Any) -> Iterator[Event]:
+    """For MSET and MSETNX."""
     if reply == 0 and reply is not False:  # of MSETNX
         return
     known = set(look.was)
@@ -159,7 +179,9 @@ def _mset(look: Look, reply: Any) -> Iterator[Event]:
         yield STRING, "set", key
 
 
-def _getex(look: Look, reply: Any) -> Iterator[Event]:
+@Rule
+def getex(look: Look, reply: Any) -> Iterator[Event]:
+    """For GETEX."""
     key = look.words[1]
     if reply is None or len(look.words) == 2:
         return
@@ -171,25 +193,33 @@ def _getex(look: Look, reply: Any) -> Iterator[Event]:
         yield GENERIC, "persist", key
 
 
-def _delete(look: Look, reply: Any) -> Iterator[Event]:
+@Rule
+def deleted(look: Look, reply: Any) -> Iterator[Event]:
+    """For a command that deletes its keys."""
     for key in dict.fromkeys(look.words[1:]):
         if key in look.was:
             yield GENERIC, "del", key
 
 
-def _evict(look: Look, reply: Any) -> Iterator[Event]:
+@Rule
+def evicted(look: Look, reply: Any) -> Iterator[Event]:
+    """For RAFT.EVICT."""
     for key in dict.fromkeys(look.words[2:]):
         if key in look.was and not look.is_there(key):
             yield EVICTED, "evicted", key
 
 
-def _expire(look: Look, reply: Any) -> Iterator[Event]:
+@Rule
+def expire(look: Look, reply: Any) -> Iterator[Event]:
+    """For EXPIRE and its relatives."""
     key = look.words[1]
     if reply:
         yield GENERIC, "expire" if look.is_there(key) else "del", key
 
 
-def _rename(look: Look, reply: Any) -> Iterator[Event]:
+@Rule
+def renamed(look: Look, reply: Any) -> Iterator[Event]:
+    """For RENAME and RENAMENX."""
     source, target = look.words[1:3]
     if source != target and not (reply == 0 and reply is not False):
         yield NEW, "new", target
@@ -197,7 +227,9 @@ def _rename(look: Look, reply: Any) -> Iterator[Event]:
         yield GENERIC, "rename_to", target
 
 
-def _copy(look: Look, reply: Any) -> Iterator[Event]:
+@Rule
+def copied(look: Look, reply: Any) -> Iterator[Event]:
+    """For COPY."""
     if reply:
         options = _upper(look.words)
         where = int(options[options.index("DB", 3) + 1]) if "DB" in options[3:] else None
@@ -206,7 +238,9 @@ def _copy(look: Look, reply: Any) -> Iterator[Event]:
         yield GENERIC, "copy_to", look.words[2], target
 
 
-def _restore(look: Look, reply: Any) -> Iterator[Event]:
+@Rule
+def restored(look: Look, reply: Any) -> Iterator[Event]:
+    """For RESTORE."""
     key = look.words[1]
     if look.is_there(key):
         yield NEW, "new", key
@@ -215,7 +249,9 @@ def _restore(look: Look, reply: Any) -> Iterator[Event]:
         yield GENERIC, "del", key
 
 
-def _move_key(look: Look, reply: Any) -> Iterator[Event]:
+@Rule
+def moved_key(look: Look, reply: Any) -> Iterator[Event]:
+    """For MOVE."""
     if reply:
         key, target = look.words[1], int(look.words[2])
         yield NEW, "new", key, target
@@ -223,12 +259,12 @@ def _move_key(look: Look, reply: Any) -> Iterator[Event]:
         yield GENERIC, "move_to", key, target
 
 
-def _stores(kind: str, name: str, place: int = 1) -> Rule:
+def stores(name: str, place: int = 1) -> Rule:
     """The rule of a command that stores its result."""
-    return lambda look, reply: look.stored(look.words[place], kind, name)
+    return Rule(lambda look, reply: look.stored(look.words[place], look.kind, name))
 
 
-def _may_store(kind: str, name: str) -> Rule:
+def may_store(kind: str, name: str) -> Rule:
     """The rule of a command with an optional STORE or STOREDIST."""
 
     def rule(look: Look, reply: Any) -> Iterator[Event]:
@@ -239,10 +275,11 @@ def _may_store(kind: str, name: str) -> Rule:
                 yield from look.stored(look.words[place], kind, name)
                 return
 
-    return rule
+    return Rule(rule)
 
 
-def _move_element(look: Look, reply: Any) -> Iterator[Event]:
+@Rule
+def moved_element(look: Look, reply: Any) -> Iterator[Event]:
     """LMOVE and its relatives."""
     if reply is None:
         return
@@ -258,25 +295,23 @@ def _sides(words: Words) -> list[str]:
     return ["l" if word == "LEFT" else "r" for word in _upper(words)]
 
 
-def _pop_first(kind: str, name: str) -> Rule:
+def popped(name: str) -> Rule:
     """The rule of a command whose reply names the key that it popped from."""
 
     def rule(look: Look, reply: Any) -> Iterator[Event]:
         if reply:
-            yield from look.changed(reply[0], kind, name)
+            yield from look.changed(reply[0], look.kind, name)
 
-    return rule
+    return Rule(rule)
 
 
-def _pop_many(kind: str, names: dict[str, str], count_at: int) -> Rule:
-    """Like `_pop_first`, with the direction after the keys. `count_at` locates numkeys."""
-
-    def rule(look: Look, reply: Any) -> Iterator[Event]:
-        if reply:
-            end = look.words[count_at + int(look.words[count_at]) + 1]
-            yield from look.changed(reply[0], kind, names[str(end).upper()])
-
-    return rule
+@Rule
+def popped_several(look: Look, reply: Any) -> Iterator[Event]:
+    """Like `popped`, with the direction after the keys."""
+    if reply:
+        count_at = look.spec.keys.count_at
+        end = look.words[count_at + int(look.words[count_at]) + 1]
+        yield from look.changed(reply[0], look.kind, POPS[str(end).upper()])
 
 
 def _move_member(look: Look, reply: Any) -> Iterator[Event]:
@@ -328,8 +363,7 @@ def _seen(look: Look, key: Key) -> _Seen:
 
 def _streams(look: Look) -> dict[Key, _Seen]:
     """All streams that the command names."""
-    name = str(look.words[0]).lower()
-    return {key: _seen(look, key) for key in OURS[name].keys.of(look.words)}
+    return {key: _seen(look, key) for key in look.spec.keys.of(look.words)}
 
 
 def _add_entry(look: Look, reply: Any) -> Iterator[Event]:
@@ -370,79 +404,11 @@ def _upper(words: Words) -> list[str]:
     return [str(word).upper() for word in words]
 
 
-LOOKS: Final[dict[str, Callable[[Look], Any]]] = {
-    "smove": _has_member, "zadd": _scores, "zincrby": _scores, "geoadd": _scores,
-    **dict.fromkeys(("xadd", "xgroup", "xreadgroup", "xclaim", "xautoclaim"), _streams),
-}  # fmt: skip
-_ENDS_OF_LISTS: Final = {"LEFT": "lpop", "RIGHT": "rpop"}
-_ENDS_OF_ZSETS: Final = {"MIN": "zpopmin", "MAX": "zpopmax"}
-RULES: Final[dict[str, Rule]] = {
-    **dict.fromkeys(("del", "unlink"), _delete),
-    "raft.evict": _evict,
-    **dict.fromkeys(("expire", "pexpire", "expireat", "pexpireat"), _expire),
-    "persist": _one(GENERIC, "persist", _counts),
-    **dict.fromkeys(("rename", "renamenx"), _rename),
-    "copy": _copy,
-    **dict.fromkeys(("restore", "restore-asking"), _restore),
-    "move": _move_key,
-    "sort": _may_store(LIST, "sortstore"),
-    "set": _set,
-    **dict.fromkeys(("setex", "psetex"), _setex),
-    "setnx": _one(STRING, "set", _counts),
-    "getset": _one(STRING, "set"),
-    **dict.fromkeys(("mset", "msetnx"), _mset),
-    "getdel": lambda look, reply: _delete(look, reply),
-    "getex": _getex,
-    "append": _one(STRING, "append"),
-    "setrange": _one(STRING, "setrange", lambda look, reply: str(look.words[3]) != ""),
-    **dict.fromkeys(("incr", "decr", "incrby", "decrby"), _one(STRING, "incrby")),
-    "incrbyfloat": _one(STRING, "incrbyfloat"),
-    "setbit": _one(STRING, "setbit", _differs),
-    "bitfield": _one(STRING, "setbit", _writes_bits),
-    "bitop": _stores(STRING, "set", 2),
-    "pfadd": _one(STRING, "pfadd", _counts),
-    "pfmerge": _one(STRING, "pfadd"),
-    **{name: _one(LIST, name) for name in ("lpush", "rpush", "lset", "ltrim")},
-    "lpushx": _one(LIST, "lpush", _counts),
-    "rpushx": _one(LIST, "rpush", _counts),
-    **{name: _one(LIST, name, _counts) for name in ("linsert", "lrem")},
-    **{name: _one(LIST, name, _gives) for name in ("lpop", "rpop")},
-    **dict.fromkeys(("lmove", "rpoplpush", "blmove", "brpoplpush"), _move_element),
-    "blpop": _pop_first(LIST, "lpop"),
-    "brpop": _pop_first(LIST, "rpop"),
-    "lmpop": _pop_many(LIST, _ENDS_OF_LISTS, 1),
-    "blmpop": _pop_many(LIST, _ENDS_OF_LISTS, 2),
-    **{name: _one(SET, name, _counts) for name in ("sadd", "srem")},
-    "spop": _one(SET, "spop", _gives),
-    "smove": _move_member,
-    **{name: _stores(SET, name) for name in ("sinterstore", "sunionstore", "sdiffstore")},
-    **dict.fromkeys(("hset", "hmset"), _one(HASH, "hset")),
-    "hsetnx": _one(HASH, "hset", _counts),
-    "hdel": _one(HASH, "hdel", _counts),
-    **{name: _one(HASH, name) for name in ("hincrby", "hincrbyfloat")},
-    **dict.fromkeys(("zadd", "zincrby", "geoadd"), _add_scores),
-    "zrem": _one(ZSET, "zrem", _counts),
-    **{
-        name: _one(ZSET, name, _counts)
-        for name in ("zremrangebyscore", "zremrangebyrank", "zremrangebylex")
-    },
-    **{name: _one(ZSET, name, _gives) for name in ("zpopmin", "zpopmax")},
-    "bzpopmin": _pop_first(ZSET, "zpopmin"),
-    "bzpopmax": _pop_first(ZSET, "zpopmax"),
-    "zmpop": _pop_many(ZSET, _ENDS_OF_ZSETS, 1),
-    "bzmpop": _pop_many(ZSET, _ENDS_OF_ZSETS, 2),
-    **{
-        name: _stores(ZSET, name)
-        for name in ("zunionstore", "zinterstore", "zdiffstore", "zrangestore", "geosearchstore")
-    },
-    **dict.fromkeys(("georadius", "georadiusbymember"), _may_store(ZSET, "georadiusstore")),
-    "xadd": _add_entry,
-    **{name: _one(STREAM, name, _counts) for name in ("xdel", "xtrim")},
-    "xsetid": _one(STREAM, "xsetid"),
-    "xgroup": _change_group,
-    **dict.fromkeys(("xreadgroup", "xclaim", "xautoclaim"), _new_consumers),
-    "xack": lambda look, reply: iter(()),
-}
+moved_member: Final = Rule(_move_member, _has_member)
+added_scores: Final = Rule(_add_scores, _scores)
+added_entry: Final = Rule(_add_entry, _streams)
+changed_group: Final = Rule(_change_group, _streams)
+new_consumers: Final = Rule(_new_consumers, _streams)
 
 
 class Events:
@@ -461,25 +427,26 @@ class Events:
         """Whether events are enabled and have subscribers."""
         return bool(self._wanted) and self._channels.hears_events
 
-    def telling(self, name: str, function: Handler) -> Handler:
-        """Wrap a write handler so that it publishes its events."""
-        rule, ours = RULES.get(name), OURS.get(name)
-        if rule is None or ours is None or ours.function is not function:
+    def telling(self, spec: CommandSpec, function: Handler) -> Handler:
+        """Wrap a write so that it publishes its events."""
+        rule: Rule | None = spec.events
+        if rule is None:
             return function
-        look_first = LOOKS.get(name)
 
         def run(node: Any, words: Words) -> Any:
             try:
-                look = Look(node.store, words)
-                look.before = None if look_first is None else look_first(look)
+                look = Look(spec, node.store, words)
+                look.before = None if rule.before is None else rule.before(look)
             except Exception:  # bad arguments: the handler reports them
                 return function(node, words)
             reply = function(node, words)
             if not isinstance(reply, Wait):
                 try:
-                    self._tell_all(rule(look, None if reply is NIL_ARRAY else reply), node.store)
+                    self._tell_all(
+                        rule.events(look, None if reply is NIL_ARRAY else reply), node.store
+                    )
                 except Exception:
-                    logger.exception("cannot determine the events of command %r", name)
+                    logger.exception("cannot determine the events of command %r", spec.name)
             return reply
 
         return run
@@ -488,12 +455,11 @@ class Events:
         for kind, name, key, *other in events:
             self.tell(other[0] if other else store.number, kind, name, key)
 
-    def telling_misses(self, name: str, function: Handler) -> Handler:
-        """Wrap a read handler so that it publishes `keymiss` events."""
-        ours = OURS.get(name)
-        if MISS not in self._wanted or ours is None or ours.function is not function:
+    def telling_misses(self, spec: CommandSpec, function: Handler) -> Handler:
+        """Wrap a read so that it publishes `keymiss` events."""
+        if MISS not in self._wanted or not spec.is_built_in:
             return function
-        keys_of = ours.keys.of
+        keys_of = spec.keys.of
 
         def run(node: Any, words: Words) -> Any:
             reply = function(node, words)
