@@ -61,6 +61,19 @@ SYNONYMS = {
 }
 
 
+def _prepare_process() -> None:
+    """Make this process fit for a server. It may fork, so call it before the large imports."""
+    import logging
+
+    from pyraft_fast.serving.process import log_output, standalone
+
+    if os.getpid() == 1:
+        standalone.fork_under_init()
+    standalone.raise_file_limit()
+    logging.lastResort = log_output.handler_for(sys.stderr)  # for asyncio and aiohttp
+    logging.lastResort.setLevel(logging.WARNING)
+
+
 def run_node(argv: Sequence[str]) -> int:
     """Start a node from its flags and wait until it has stopped."""
     from pyraft_fast.flags import LOCAL_ADDRESS, REDIS_FLAGS, Parser, join_lists
@@ -243,6 +256,8 @@ def main(argv: Sequence[str] | None = None) -> int:
             return COMMANDS[words[0]](words[1:])
         if words and not words[0].startswith("-") and not _is_configuration(words[0]):
             raise _no_command(words[0])
+        if argv is None:  # the process is ours
+            _prepare_process()
         return run_node(words)
     except RaftException as error:
         if sys.stderr is not None:  # it may be closed

@@ -36,6 +36,13 @@ class RaftException(Exception):
         return text.replace("\r", " ").replace("\n", " ")
 
 
+def printable(text: str) -> str:
+    """Escape line ends, control codes and bytes that are not UTF-8, as `repr` does."""
+    if text.isprintable():
+        return text
+    return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
+
+
 def own(error: ErrorT, is_value: bool = False) -> ErrorT:
     """Copy an error for one caller.
 

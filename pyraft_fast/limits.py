@@ -34,7 +34,8 @@ WATCHES_BYTES_MAX: Final = 16 * MIB  # per cluster; beyond this, the oldest watc
 
 # Clients
 CLIENTS_MAX: Final = 10_000
-FILES_KEPT: Final = 96  # descriptors reserved for the node and its program
+FILES_KEPT: Final = 128  # descriptors reserved for the node and its program
+FILES_FREE: Final = 80  # of those stay free for snapshots and HTTP, whatever else is open
 INPUT_BYTES_MAX: Final = 512 * MIB  # commands that a client sends before it reads the answers
 OUTPUT_BYTES_MAX: Final = 256 * MIB  # unread replies before a connection is closed
 DUE_BYTES_MAX: Final = 32 * MIB  # estimated answers to one connection's writes in flight

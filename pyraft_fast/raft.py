@@ -43,12 +43,13 @@ from pyraft_fast.common import (
 )
 from pyraft_fast.configuration import directives
 from pyraft_fast.deferred import DeferredNode
-from pyraft_fast.errors import ConfigError
+from pyraft_fast.errors import ConfigError, printable
 from pyraft_fast.flags import LOCAL_ADDRESS, REDIS_FLAGS, Parser
 from pyraft_fast.limits import MIB
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.node import RaftNode
 from pyraft_fast.passwords import trim
+from pyraft_fast.serving.process.log_output import handler_for
 from pyraft_fast.settings import SETTINGS, Setting, Settings
 from pyraft_fast.sharding.siblings import is_launched
 from pyraft_fast.storage import names
@@ -209,7 +210,7 @@ def _add_flag(own: Any, name: str, setting: Setting) -> None:
         type=read,
         default=default,
         metavar=setting.value,
-        help=setting.help + shown,
+        help=(setting.help + shown).replace("%", "%%"),
     )
 
 
@@ -305,9 +306,12 @@ class LineFormatter(logging.Formatter):
         self._group = "" if group is None else f"[group {group}]"
 
     def format(self, record: logging.LogRecord) -> str:
-        """Return one line, followed by the traceback if there is one."""
+        """Return one line, followed by the traceback if there is one.
+
+        Further lines are indented, so that a client's text cannot pass for a line of the node.
+        """
         stamp = datetime.fromtimestamp(record.created).isoformat(" ", "microseconds")
-        text = super().format(record)
+        text = "\n  ".join(map(printable, super().format(record).split("\n")))
         node = getattr(record, "node", None)
         if node is None:
             return f"[{record.levelname}]{self._group}[{record.name}:{stamp}] {text}"
@@ -338,24 +342,25 @@ def configure_logging(level: str, file_name: str | None, group: int | None = Non
     for old in ours:
         logger.removeHandler(old)
         old.close()
-    handlers: list[logging.Handler] = [logging.StreamHandler(sys.stderr)]
+    handlers: list[logging.Handler] = [handler_for(sys.stderr)]
     handlers[0].addFilter(_has_no_taker)
     if file_name:
         try:
-            handlers.append(
-                logging.handlers.RotatingFileHandler(
-                    file_name,
-                    maxBytes=LOG_FILE_BYTES,
-                    backupCount=LOG_FILES_KEPT,
-                    encoding="utf-8",
-                    errors="backslashreplace",  # never fail on text that is not UTF-8
-                )
-            )
+            handlers.append(_file_handler(file_name))
         except OSError as error:
             raise SystemExit(f"pyraft-fast: cannot log to {file_name}: {error.strerror}") from None
     for handler in handlers:
         handler.setFormatter(form)
         logger.addHandler(handler)
+
+
+def _file_handler(name: str) -> logging.Handler:
+    """Raises OSError."""
+    if os.path.exists(name) and not os.path.isfile(name):  # a pipe, such as /dev/stdout
+        return handler_for(open(name, "w", encoding="utf-8"))
+    return logging.handlers.RotatingFileHandler(
+        name, maxBytes=LOG_FILE_BYTES, backupCount=LOG_FILES_KEPT, encoding="utf-8"
+    )
 
 
 def settings_of(args: argparse.Namespace) -> dict[str, Any]:

@@ -10,6 +10,7 @@ wherever it comes from.
 import contextlib
 import os
 import re
+import resource
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, MISSING, dataclass, field, fields
 from typing import Annotated, Any, Final, NamedTuple, get_type_hints
@@ -32,6 +33,7 @@ from pyraft_fast.limits import (
     CLIENTS_MAX,
     DATABASES_MAX,
     ELECTION_TIMEOUT_MS_MAX,
+    FILES_KEPT,
     GROUPS_MAX,
     HEARTBEAT_MS_MAX,
     HEARTBEAT_MS_MIN,
@@ -87,6 +89,16 @@ def memory(value: object) -> int:
     if unit is None or not digits.isascii() or not digits.isdigit() or len(digits) > 19:
         raise ConfigError("argument must be a memory value")
     return int(digits) * unit
+
+
+def _memory_or_share(value: object) -> int | str:
+    """Read an amount of memory, or a share of `maxmemory` such as 10%, which stays text."""
+    if isinstance(value, str) and re.fullmatch(r"(100|[0-9]{1,2})%", value):
+        return value
+    try:
+        return memory(value)
+    except ConfigError:
+        raise ConfigError("argument must be a memory or percent value") from None
 
 
 def _policy(value: object) -> str:
@@ -388,7 +400,7 @@ class Settings:
         Setting(
             "--timeout",
             "SECONDS",
-            "disconnect clients that are idle for this long; 0 never does",
+            "disconnect clients that are idle, or read nothing, for this long; 0 never does",
             number(0, 2**31 - 1, "seconds"),
             "timeout",
             changes=True,
@@ -450,6 +462,18 @@ class Settings:
             changes=True,
         ),
     ] = 5
+    clients_memory_max: Annotated[
+        int | str,
+        Setting(
+            "--maxmemory-clients",
+            "BYTES",
+            "memory for the buffers of all clients, or a share of --maxmemory such as 10%; beyond "
+            "it, the largest are disconnected; 0 sets no limit",
+            _memory_or_share,
+            "maxmemory-clients",
+            changes=True,
+        ),
+    ] = 0
     databases: Annotated[
         int,
         Setting(
@@ -797,6 +821,18 @@ class Settings:
         return listed_members(self.ensemble or {})
 
     @property
+    def clients_allowed(self) -> int:
+        """`clients_max`, or less if the limit of open files is too low for that."""
+        files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+        return min(self.clients_max, max(1, files_max - FILES_KEPT))
+
+    @property
+    def clients_bytes_max(self) -> int:
+        """`clients_memory_max` in bytes."""
+        limit = self.clients_memory_max
+        return limit if isinstance(limit, int) else self.memory_bytes_max * int(limit[:-1]) // 100
+
+    @property
     def has_secret(self) -> bool:
         """Whether nodes authenticate with a secret."""
         return self.cluster_secret is not None or self.cluster_secret_file is not None
@@ -830,6 +866,7 @@ class Settings:
         """Return names and values as CONFIG GET shows them."""
         named = {one.config: one.show(getattr(self, name)) for name, one in SETTINGS.items()}
         del named[""]
+        named["maxclients"] = str(self.clients_allowed)
         return {**named, "bind": " ".join(self.binds), "port": str(self.port)}
 
     def for_consensus(self) -> dict[str, Any]:

@@ -70,7 +70,7 @@ LAW: dict[str, set[str]] = {
     "deferred": {"node"},
     "raft": GROUND
     | {"common", "deferred", "flags", "machines", "node", "storage", "worker"}
-    | {"configuration", "sharding"},
+    | {"configuration", "serving", "sharding"},
     "log": GROUND | {"future", "storage", "_entry"},
     "resp": {"protocol"},
     "recover": GROUND | {"consensus", "flags", "sharding", "storage"},
@@ -87,7 +87,7 @@ LAW: dict[str, set[str]] = {
     "versions": {"client", "errors", "flags", "moving", "replay"},
     "cli": GROUND
     | {"bench", "console", "flags", "moving", "raft", "recover", "replay", "sharding", "storage"}
-    | {"versions"},
+    | {"serving", "versions"},
     "run_raft": {"cli"},
     "__main__": {"cli"},
     "__init__": GROUND

@@ -41,6 +41,7 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
     "memory_bytes_max": [("0", 0), ("64mb", 64 << 20), ("2GB", 2 << 30), ("2Gi", 2 << 30)],
     "eviction": [("noeviction", "noeviction"), ("AllKeys-LRU", "allkeys-lru")],
     "eviction_samples": [("10", 10)],
+    "clients_memory_max": [("10%", "10%"), ("1mb", 1 << 20)],
     "databases": [("1", 1), ("64", 64)],
     "replace_after_seconds": [("3600", 3600), ("0", 0)],
     "tls_port": [("0", 0)],
@@ -85,6 +86,7 @@ BAD: dict[str, list[str]] = {
     "memory_bytes_max": ["-1", "5x", "", "1.5gb", "9" * 50],
     "eviction": ["x", "lru"],
     "eviction_samples": ["0", "65", "x"],
+    "clients_memory_max": ["101%", "%", "-1"],
     "databases": ["0", "10001", "x"],
     "replace_after_seconds": ["-1", "1h"],
     "tls_port": ["-1", "65536", "x"],
@@ -261,7 +263,7 @@ def table() -> str:
         name = next((name for name, one in SETTINGS.items() if one.flag == flag), "")
         config = SETTINGS[name].config if name else ""
         written = f"{flag} {action.metavar or ''}".rstrip()
-        cells = (f"`{written}`", action.help, name and f"`{name}`", config and f"`{config}`")
+        cells = (f"`{written}`", action.help % (), name and f"`{name}`", config and f"`{config}`")
         lines.append("| " + " | ".join(str(cell) for cell in cells) + " |")
     return "\n".join(lines).replace("  ", " ") + "\n"
 

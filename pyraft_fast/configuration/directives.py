@@ -69,6 +69,8 @@ def read_configuration(file: str, flags: Mapping[str, Any]) -> Configuration:
     """Read a file. The values leave out those that `flags` override. Raises ConfigError."""
     found = Configuration(file)
     directives = read_directives(file)
+    if not directives:  # perhaps its template has failed
+        found.warnings.append("the file has no directives, so all settings have their defaults")
     folder = next((one.value() for one in reversed(directives) if one.name == "dir"), "")
     for directive in directives:
         name = OWN.get(directive.name)

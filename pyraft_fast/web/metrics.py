@@ -343,7 +343,9 @@ def _metric(measure: Measure, facts: Facts) -> Metric:
         metric.add_sample(f"{name}_sum", {}, total)
         return metric
     for values, number in measure.read(facts):
-        metric.add_sample(name, dict(zip(measure.labels, values, strict=True)), number)
+        # A program's names and error codes may hold bytes that are not UTF-8.
+        texts = (str(value).encode("utf-8", "backslashreplace").decode() for value in values)
+        metric.add_sample(name, dict(zip(measure.labels, texts, strict=True)), number)
     return metric
 
 

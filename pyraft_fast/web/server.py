@@ -29,7 +29,7 @@ from aiohttp import hdrs, web
 from aiohttp.web_protocol import RequestHandler
 
 from pyraft_fast.address import is_loopback
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, printable
 from pyraft_fast.future import Future
 from pyraft_fast.limits import (
     HTTP_CONNECTION_SECONDS_MAX,
@@ -275,7 +275,7 @@ class Web:
         state = await _answer(self._node.submit(words))
         if isinstance(state, Exception):
             status = 400 if isinstance(state, CommandError) else 503
-            return web.Response(status=status, text=f"{state}\n")
+            return web.Response(status=status, text=f"{printable(str(state))}\n")
         return web.Response(text=state, content_type="application/json")
 
     # Facts
@@ -338,7 +338,7 @@ def _log_in(reason: str) -> web.HTTPUnauthorized:
 
 
 def _probe(why_not: str) -> web.Response:
-    return web.Response(status=503 if why_not else 200, text=f"{why_not or 'ok'}\n")
+    return web.Response(status=503 if why_not else 200, text=f"{printable(why_not) or 'ok'}\n")
 
 
 def _why_not_leader(facts: dict[str, Any]) -> str:

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 VERSION: Final = f"3.8.0-pyraft-fast-{__version__}"  # clients choose features by the first part
+FILES_FREE: Final = 80  # descriptors that are left to the node itself
 BACKLOG: Final = 511
 CHECK_SECONDS: Final = 0.1  # between two looks at the leader
 LEADERLESS_CHECKS: Final = 5  # in a row before clients are dropped; an election takes fewer
@@ -129,6 +130,8 @@ class Server:
         try:
             if len(self.connections) + self._handshakes > most:
                 raise RaftException(f"this node has reached its limit of {most:,} connections")
+            if client.fileno() >= files_max - FILES_FREE:  # all lower numbers are in use
+                raise RaftException("this node is close to its limit of open files")
             self.node.check_peer(client)
             context = self.node.tls_context()
             await self._loop.connect_accepted_socket(

@@ -10,7 +10,7 @@ from pyraft_fast.settings import Settings
 
 def test_only_a_long_time_without_a_leader_is_reported() -> None:
     host = Mock()
-    outage = Outage(host, Settings("1", "127.0.0.1:5010"))
+    outage = Outage(host, Settings("1", "127.0.0.1:5010"), Mock())
     for is_serving, now in (
         (False, 0),
         (False, 50),

@@ -4,6 +4,7 @@ import resource
 
 import pytest
 
+from pyraft_fast.limits import FILES_KEPT
 from tests.serving.fake import eventually, running
 
 
@@ -27,7 +28,7 @@ def test_what_a_browser_sends_is_not_executed(tmp_path, lines: str) -> None:
 
 
 def test_clients_leave_files_to_the_node(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(resource, "getrlimit", lambda which: (98, 98))
+    monkeypatch.setattr(resource, "getrlimit", lambda which: (FILES_KEPT + 2,) * 2)
     with running(tmp_path) as node, node.client() as first, node.client() as second:
         assert first.ask("PING") == second.ask("PING") == "PONG"
         with node.client() as third:

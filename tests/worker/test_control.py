@@ -228,7 +228,7 @@ def test_config(node: FakeNode) -> None:
     assert run(node, "config set maxmemory 1gb") is True
     assert run(node, "config get appendonly maxmemory*") == {
         "appendonly": "yes", "maxmemory": str(1 << 30), "maxmemory-policy": "noeviction",
-        "maxmemory-samples": "5",
+        "maxmemory-samples": "5", "maxmemory-clients": "0",
     }  # fmt: skip
     assert run(node, "config set raft-log-max 5000 HZ 20") is True
     assert run(node, "config get raft-log-max hz") == {"hz": "20", "raft-log-max": "5000"}

@@ -2,21 +2,29 @@
 
 `loop.create_server` would accept one client per turn, and drop waiting clients when the process
 runs out of descriptors. Here they stay in the listener's queue until others have left.
+
+Clients never get the last few descriptors. The kernel hands out the lowest free number, so a high
+one shows that all below it are taken, whether by clients, TLS handshakes or the program.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 import logging
+import resource
 import socket
 from collections.abc import Callable
 from typing import Any, Final
 from weakref import WeakSet
 
+from pyraft_fast.limits import FILES_FREE
+
 logger = logging.getLogger(__name__)
 
 ACCEPTED_MAX: Final = 64  # in one turn of the loop
+REFUSAL: Final = b"-ERR max number of clients reached\r\n"
 KEEPALIVE_SECONDS: Final = 300  # of silence before TCP probes a client
 PAUSE_SECONDS: Final = 0.2  # after running out of descriptors
 # These errors concern only one queued connection, so we go on to the next. See accept(2).
@@ -41,6 +49,7 @@ class ClientPort:
         self._listener = listener
         self._protocol = protocol
         self._transports: WeakSet[asyncio.Transport] = WeakSet()
+        self.on_refusal: Callable[[], None] = lambda: None
         self._is_closed = False
         self._is_accepting = True
         self._is_full = False  # the warning has been logged
@@ -50,6 +59,8 @@ class ClientPort:
 
     def _accept(self) -> None:
         """Accept a bounded number of clients, so that existing ones are still served."""
+        files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+        reserve_from = max(files_max - FILES_FREE, files_max // 2)
         for _ in range(ACCEPTED_MAX):
             try:
                 sock, _ = self._listener.accept()
@@ -61,7 +72,17 @@ class ClientPort:
                     continue
                 self._wait(error)
                 return
-            self._loop.create_task(self._connect(sock))
+            if sock.fileno() < reserve_from:
+                self._loop.create_task(self._connect(sock))
+            else:
+                self._refuse(sock)
+
+    def _refuse(self, sock: socket.socket) -> None:
+        """Close at once. A `Connection` would keep its descriptor for several turns."""
+        with sock, contextlib.suppress(OSError):
+            sock.send(REFUSAL, socket.MSG_DONTWAIT | socket.MSG_NOSIGNAL)
+            sock.recv(65536, socket.MSG_DONTWAIT)  # unread input would turn the close into a reset
+        self.on_refusal()
 
     async def _connect(self, sock: socket.socket) -> None:
         try:

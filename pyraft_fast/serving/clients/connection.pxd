@@ -45,6 +45,10 @@ cdef class Connection(Origin):
     cdef public Caller caller
     cdef public object seen
     cdef public object born
+    cdef public bint is_evictable
+    cdef public long long sent_bytes
+    cdef public long long read_bytes
+    cdef public object read_at
     cdef public object id
     cdef public object peer
     cdef public object name
@@ -78,7 +82,7 @@ cdef class Connection(Origin):
     cdef push(self, bytearray messages)
     cdef _schedule_push(self, Py_ssize_t unread)
     cpdef flush(self)
-    @cython.locals(is_small=bint, is_last=bint)
+    @cython.locals(is_small=bint, is_last=bint, size=Py_ssize_t)
     cdef bint _send(self, transport) except -1
 
 

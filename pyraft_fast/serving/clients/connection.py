@@ -85,6 +85,9 @@ class Connection(Origin):
         self.has_ended = False  # the client sends no more
         self.caller: Any = Caller()  # its `permissions.Identity`, once it is connected
         self.seen = self.born = 0.0  # last input and creation, by `front.clock`
+        self.is_evictable = True  # by `maxmemory-clients`
+        self.sent_bytes = 0
+        self.read_bytes, self.read_at = -1, 0.0  # how many of them it had read, and when
         self.id = 0
         self.peer = self.name = self.lib_name = self.lib_ver = self.last_command = ""
 
@@ -513,8 +516,10 @@ class Connection(Origin):
         else:
             out, self.out = self.out, bytearray()
         front = self.front
-        front.stats.bytes_out += len(out)
-        if front.reader.holder is not None and front.reader.holder.hold(self, out, len(out)):
+        size = len(out)
+        front.stats.bytes_out += size
+        self.sent_bytes += size
+        if front.reader.holder is not None and front.reader.holder.hold(self, out, size):
             self.unconfirmed += 1
             return False
         is_last = self.closing and self._may_close()
@@ -526,10 +531,13 @@ class Connection(Origin):
         if is_last:
             transport.close()
             return True
-        if self.writing_paused and transport.get_write_buffer_size() > bounds.output_bytes_max:
+        if not self.writing_paused:
+            return False
+        if transport.get_write_buffer_size() > bounds.output_bytes_max:
             self.cut()
-            return True
-        return False
+        else:
+            front.memory.grew(size)
+        return self.transport is None
 
     def cut(self) -> None:
         """Disconnect a client that has too much unread output."""

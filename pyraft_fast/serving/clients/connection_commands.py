@@ -23,6 +23,7 @@ from pyraft_fast.serving.clients import (
     tracking_commands,
     transactions,
 )
+from pyraft_fast.serving.clients.client_memory import unsent_bytes
 from pyraft_fast.serving.clients.transactions import Transaction
 from pyraft_fast.serving.replica.reads import Level
 from pyraft_fast.serving.replica.row import NOWHERE
@@ -135,6 +136,7 @@ def reset(connection: Connection, words: Words) -> Any:
     connection.name = ""
     connection.mute = SPEAK
     connection.wants_details = False
+    connection.is_evictable = True
     transactions.discard(connection)
     connection.front.monitors.pop(connection, None)
     _read_at(connection, connection.front.reader.read_queue.default)
@@ -265,7 +267,7 @@ def describe(connection: Connection) -> str:
         f"name={connection.name} "
         f"age={int(now - connection.born)} idle={int(now - connection.seen)} "
         f"flags={flags or 'N'} db={database} {subscribing.describe(subscriber)} "
-        f"multi={queued} omem={len(connection.out)} "
+        f"multi={queued} omem={unsent_bytes(connection)} "
         f"cmd={connection.last_command or 'NULL'} user={connection.caller.user.name} "
         f"redir={tracking_commands.client_getredir(connection, [])} resp={connection.proto} "
         f"lib-name={connection.lib_name} lib-ver={connection.lib_ver}"
@@ -377,9 +379,11 @@ def client_reply(connection: Connection, words: Words) -> Any:
 
 
 def client_on_off(connection: Connection, words: Words) -> Any:
-    """CLIENT NO-EVICT|NO-TOUCH ON|OFF: no client is ever evicted here."""
+    """CLIENT NO-EVICT|NO-TOUCH ON|OFF. NO-TOUCH has no effect."""
     if words[2].upper() not in ("ON", "OFF"):
         raise CommandError("syntax error")
+    if words[1].lower() == "no-evict":
+        connection.is_evictable = words[2].upper() == "OFF"
     return OK
 
 

@@ -9,6 +9,7 @@ cdef class Stats:
     cdef public long long bytes_out
     cdef public long long connections
     cdef public long long rejected
+    cdef public long long evicted
     cdef public object per_second
     cdef object _seen
 
@@ -25,6 +26,7 @@ cdef class Front:
     cdef public object calls
     cdef public dict clients
     cdef public Py_ssize_t clients_max
+    cdef public object memory
     cdef public dict held
     cdef public dict monitors
     cdef public dict promised

@@ -5,19 +5,20 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import resource
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast.errors import CommandError, RaftException, Uncertain
-from pyraft_fast.limits import CLIENTS_MAX, FILES_KEPT
+from pyraft_fast.limits import CLIENTS_MAX
 from pyraft_fast.serving.clients import subscribing
 from pyraft_fast.serving.clients.calls import Calls
+from pyraft_fast.serving.clients.client_memory import ClientMemory, unsent_bytes
 from pyraft_fast.serving.clients.slow_log import SlowLog
 from pyraft_fast.serving.replica.propose import SWEEP_SECONDS
 from pyraft_fast.serving.replica.reader import Reader
 from pyraft_fast.serving.replica.rows import Rows
 from pyraft_fast.serving.soon import Soon
+from pyraft_fast.settings import Settings
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.connection import Connection
@@ -32,7 +33,7 @@ class Stats:
         self.reset()
 
     def reset(self) -> None:
-        self.commands = self.connections = self.rejected = 0
+        self.commands = self.connections = self.rejected = self.evicted = 0
         self.bytes_in = self.bytes_out = 0
         self.per_second = 0
         self._seen = (0.0, 0)
@@ -69,12 +70,13 @@ class Front:
         self.is_parting = False  # the node stops: a refusal also ends its connection
         self.clock = loop.time()  # advances once a second
         self._ids = 0
-        self.limit_clients(CLIENTS_MAX)
+        self.clients_max = CLIENTS_MAX
+        self.memory = ClientMemory(self.clients.values(), self.stats, loop)
 
-    def limit_clients(self, count: int) -> None:
-        """Accept up to `count` clients, or fewer if the limit of open files is low."""
-        files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-        self.clients_max = min(count, max(1, files_max - FILES_KEPT))
+    def limit_clients(self, settings: Settings) -> None:
+        """Take over the limits on the number of clients and on their memory."""
+        self.clients_max = settings.clients_allowed
+        self.memory.bytes_max = settings.clients_bytes_max
 
     def second_passed(self, idle_seconds_max: int) -> None:
         """Advance the clock, and close clients that were silent for that long (0: none)."""
@@ -82,29 +84,49 @@ class Front:
         self.stats.second_passed(self.clock)
         since = self.clock - idle_seconds_max - 1  # `seen` may be a second too early
         for client in list(self.clients.values()) if idle_seconds_max else ():
+            if self._is_behind(client):
+                if client.read_at < since:
+                    client.abort()  # a clean close would wait for it to read
+                continue
             is_busy = client.waiting or client.unconfirmed or client.held
             is_listening = subscribing.find(client) or client in self.monitors
             if client.seen < since and not (is_busy or is_listening):
                 client.close()
                 client.flush()
 
+    def _is_behind(self, client: Connection) -> bool:
+        """Whether output waits for a client. If so, `read_at` is when it last took some."""
+        if client.transport is None or not unsent_bytes(client):
+            client.read_bytes = -1
+            return False
+        read_bytes = max(0, client.sent_bytes - client.transport.get_write_buffer_size())
+        if read_bytes > client.read_bytes:
+            client.read_bytes = read_bytes
+            client.read_at = client.seen = self.clock
+        return True
+
     def register(self, connection: Connection) -> RaftException | None:
         """Add a new client, or return the error to close it with."""
-        self.stats.connections += 1
         if len(self.clients) >= self.clients_max:
-            self.stats.rejected += 1
-            if self.stats.rejected == 1:
-                logger.warning(
-                    "more than %s clients: others are refused; see --maxclients and the limit of "
-                    "open files (ulimit -n)", self.clients_max,
-                )  # fmt: skip
+            self.count_refusal()
             return CommandError("max number of clients reached")
+        self.stats.connections += 1
         self._ids += 1
         connection.id = self._ids
         connection.born = connection.seen = self.clock
         self.clients[connection.id] = connection
         refusal: RaftException | None = self.permissions.begin(connection)
         return refusal
+
+    def count_refusal(self) -> None:
+        """Count a client that came when the node was full, and warn of the first one."""
+        self.stats.connections += 1
+        self.stats.rejected += 1
+        if self.stats.rejected == 1:
+            logger.warning(
+                "more than %s clients: others are refused; see --maxclients and the limit of "
+                "open files (ulimit -n)", len(self.clients),
+            )  # fmt: skip
 
     def forget(self, connection: Connection) -> None:
         """Remove a disconnected client."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import resource
 import socket
 import ssl
 from collections.abc import Callable, Sequence
@@ -57,12 +58,16 @@ class Ports:
                 logger.warning,
             )
             self._room = make_room()
-            self._lobby = Lobby(loop, HANDSHAKES_MAX, HANDSHAKE_SECONDS_MAX)
+            # Silent connections must not take all descriptors before the oldest is closed.
+            files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+            self._lobby = Lobby(loop, min(HANDSHAKES_MAX, files_max // 2), HANDSHAKE_SECONDS_MAX)
         is_plain = settings.tls_port != settings.port
         self._ports = [make_port(loop, listener, self._plain if is_plain else self._secured)]
         for other in others:
             is_plain = other.getsockname()[1] != settings.tls_port
             self._ports.append(make_port(loop, other, self._plain if is_plain else self._secured))
+        for port in self._ports:
+            port.on_refusal = front.count_refusal
 
     def _plain(self) -> Connection:
         return Connection(self._front)

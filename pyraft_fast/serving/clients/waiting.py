@@ -195,7 +195,7 @@ class Waits:
                 del promised[key]
         if isinstance(value, WrongType) and self._words(waiter) != attempt.words:
             value, waiter.has_missed = waiter.wait, True  # a key changed its type on the way
-        if isinstance(value, Wait) and waiter.pending_error is not None:
+        if isinstance(value, (Wait, *SURELY_NOT)) and waiter.pending_error is not None:
             self.end(waiter, waiter.pending_error)
             return
         if isinstance(value, Wait):  # it is parked
@@ -295,6 +295,18 @@ class Waits:
             waiter.pending_error = error
         else:
             self.end(waiter, error)
+
+    def dismiss_clients(self, error: RaftException) -> int:
+        """Answer blocked clients with `error`, close them, and return their number.
+
+        Callers in this process keep waiting, since they have no other node to go to.
+        """
+        clients = self._front.clients.values()
+        blocked = [(one, one.parked) for one in clients if isinstance(one.parked, Waiter)]
+        for client, waiter in blocked:
+            client.close()
+            self.dismiss(waiter, error)
+        return len(blocked)
 
     def end_all(self, error: RaftException) -> None:
         """Fail all waiters. One whose write is in flight and cannot be undone gets its result."""

@@ -12,6 +12,7 @@ import sys
 from typing import Final
 
 from pyraft_fast._system import exit_with
+from pyraft_fast.serving.process.log_output import handler_for
 
 
 class Exit:
@@ -57,8 +58,9 @@ def is_heard(logger: logging.Logger, level: int) -> bool:
 
 
 def say(line: str) -> None:
-    """Write a line to standard error, unless it is closed."""
-    if sys.stderr is not None:
+    """Write a line to standard error, unless it is closed or nothing reads it."""
+    if sys.stderr is not None and not getattr(sys.stderr, "closed", False):
+        handler = handler_for(sys.stderr)
+        handler.handle(logging.makeLogRecord({"msg": line}))
         with contextlib.suppress(OSError, ValueError):
-            sys.stderr.write(f"{line}\n")
-            sys.stderr.flush()
+            handler.flush()

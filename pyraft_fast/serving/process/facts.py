@@ -55,9 +55,12 @@ def _part_of(role: str, nid: str, members: list[Member]) -> str:
 
 
 def _statistics(service: Service) -> dict[str, Any]:
-    """Return command and memory statistics. The tallies are live objects."""
+    """Return client, command and memory statistics. The tallies are live objects."""
     return {
         **service.shard.memory.facts(),
+        "connected_clients": len(service.front.clients),
+        "clients_max": service.front.clients_max,
+        "evicted_clients": service.front.stats.evicted,
         "tallies": service.shard.rows.tallies,
         "other_tallies": (service.shard.rows.unknown, service.shard.proposer.refused),
         "tracking_clients": len(service.host.store.changes.tracking.clients),
@@ -83,6 +86,7 @@ def gather(host: Host, settings: Settings, service: Service | None) -> dict[str,
         "addr": settings.addr,
         "clients_max": CLIENTS_MAX,
         "process_id": os.getpid(),
+        "config_file": settings.config_file,
         "fsync": settings.fsync,
         "reads": settings.reads,
         "password": settings.password is not None,
@@ -101,8 +105,6 @@ def gather(host: Host, settings: Settings, service: Service | None) -> dict[str,
         cluster=service.shard.cluster or status.get("cluster", 0),
         incarnation=service.shard.applier.incarnation,
         uptime_seconds=int(service.system.monotonic() - service.born),
-        connected_clients=len(service.front.clients),
-        clients_max=service.front.clients_max,
         waiting_clients=service.waits.count_parked(),
         connections_total=stats.connections,
         connections_rejected=stats.rejected,

@@ -74,7 +74,8 @@ class Service:
         self.door = Door(shard, self.readiness)
         self.waits = shard.rows.waits = Waits(loop, front)
         front.slow_log.choose(settings)
-        front.limit_clients(settings.clients_max)
+        front.limit_clients(settings)
+        shard.memory.evict_clients = front.memory.enforce
         front.watching = Watching(front, shard)
         stranger = partial(refuse_stranger, settings)
         front.permissions = Permissions(front, self.door, shard.applier, stranger)
@@ -88,7 +89,7 @@ class Service:
         changes.share = self._share
         self.switching = SentinelEvents(channels, host.nid, settings.sentinel_name)
         self._is_removed = False
-        self._outage = Outage(host, settings)
+        self._outage = Outage(host, settings, self._send_away)
         self.status: dict[str, Any] = {}
         self.born = system.monotonic()
         self.stopped = Future(("stop",))
@@ -109,7 +110,7 @@ class Service:
     def apply_settings(self) -> None:
         """Apply settings that CONFIG SET or the program has changed."""
         self.front.slow_log.choose(self.settings)
-        self.front.limit_clients(self.settings.clients_max)
+        self.front.limit_clients(self.settings)
         self.host.store.changes.choose_events(self.settings.notify_events)
         self.shard.memory.look()
 
@@ -149,6 +150,14 @@ class Service:
     def _look_for_outage(self) -> None:
         if not (self._is_removed or self.shard.is_stopping):
             self._outage.look(self.shard.role.serving, self.loop.time())
+
+    def _send_away(self) -> None:
+        """The node is cut off, so clients that wait for others' writes should try another one."""
+        reason = "this node cannot reach a majority"
+        error = ClusterDown(f"{reason}; the command was not executed, ask another node")
+        if count := self.waits.dismiss_clients(error):
+            self.host.log_warn(f"disconnecting {count} blocked clients: {reason}")
+        close_all(self.host, reason)
 
     def _removal_changed(self) -> None:
         """The node has left the cluster, or is back. Once it is out, nothing is worth waiting for.

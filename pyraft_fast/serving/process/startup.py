@@ -54,6 +54,11 @@ def clean_folder(folder: str, nid: str) -> None:
 def doubts(settings: Settings) -> list[str]:
     """Return warnings about settings that work but are probably mistakes. Raises StartError."""
     said = _doubts_about_address(settings)
+    if settings.clients_allowed < settings.clients_max != Settings.clients_max:
+        said.append(
+            f"the limit of open files lowers maxclients from {settings.clients_max:,} to "
+            f"{settings.clients_allowed:,}; raise it with `ulimit -n` or LimitNOFILE"
+        )
     folder, nid = settings.folder, settings.nid
     try:
         files = os.listdir(folder)

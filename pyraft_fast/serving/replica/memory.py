@@ -9,6 +9,7 @@ clients; it still has to apply the writes of other nodes, and logs a warning abo
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._memory import Uses
@@ -33,6 +34,7 @@ REMOVING_SHARE_MAX: Final = 0.1  # like `LOOK_SHARE_MAX`, between eviction comma
 AHEAD_MAX: Final = 0.2  # the leader makes up for a node that is fuller by up to this share
 BEHIND_MAX: Final = 0.05  # writes may exceed the limit by this share during eviction,
 BEHIND_BYTES_MAX: Final = 16 * MIB  # plus this much, since a small limit is exceeded quickly
+POSTPONED_MAX: Final = 10  # checks in a row that may wait for the memory of evicted clients
 SAY_AGAIN_SECONDS: Final = 600.0
 
 
@@ -63,6 +65,8 @@ class Memory:
         self._is_removing = False
         self._cost_seconds = 0.0  # of one measurement
         self._said: dict[str, float] = {}
+        self._postponed = 0
+        self.evict_clients: Callable[[], bool] = lambda: False  # see `ClientMemory.enforce`
         self.uses: Uses | None = None
         self.used_bytes = 0  # at the last measurement
         self.fill = Fill()
@@ -85,11 +89,16 @@ class Memory:
         self.stop()
         self._note_uses()
         limit, share = self._settings.memory_bytes_max, 0.0
-        if limit:
+        if limit or self._settings.clients_bytes_max:
             began = self._system.cpu_seconds()
+            if self.evict_clients() and self._postponed < POSTPONED_MAX:
+                self._postponed += 1  # no key should go for memory that is about to be free
+                self._look_in(LOOK_SECONDS_NEAR)
+                return
+            self._postponed = 0
             self.used_bytes = self._footprint.used_bytes()
             self._cost_seconds = self._system.cpu_seconds() - began
-            share = self.used_bytes / limit
+            share = self.used_bytes / limit if limit else 0.0
             pause = LOOK_SECONDS_NEAR if share > NEAR else LOOK_SECONDS
             self._look_in(max(pause, self._cost_seconds / LOOK_SHARE_MAX))
         if self._leads:

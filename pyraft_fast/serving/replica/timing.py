@@ -84,7 +84,7 @@ class Tally:
         self._note(error, 1)
 
     def _note(self, error: RaftException, count: int) -> None:
-        code = error.code or str(error).partition(" ")[0][:32]
+        code = str(error.code or str(error).partition(" ")[0])[:32]
         if code in self.errors or len(self.errors) < CODES_MAX:
             self.errors[code] = self.errors.get(code, 0) + count
 

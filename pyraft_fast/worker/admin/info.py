@@ -42,7 +42,7 @@ import time
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from pyraft_fast.errors import CommandError
+from pyraft_fast.errors import CommandError, printable
 from pyraft_fast.protocol.replies import Status, Verbatim
 from pyraft_fast.worker.admin.host import Node
 from pyraft_fast.worker.notifications.channels import NAMED, PATTERN, SHARDED
@@ -101,11 +101,16 @@ def do_info(node: Node, words: Words) -> Verbatim:
         wanted |= SECTIONS.keys() - ON_DEMAND
     facts = node.info_facts()
     parts = [
-        f"# {_title(name)}\r\n" + "".join(f"{k}:{v}\r\n" for k, v in build(node, facts))
+        f"# {_title(name)}\r\n" + "".join(_line(*one) for one in build(node, facts))
         for name, build in SECTIONS.items()
         if name in wanted
     ]
     return Verbatim("\r\n".join(parts))
+
+
+def _line(name: str, value: Any) -> str:
+    """Format a field. A program, or even its clients, may choose names and error codes."""
+    return printable(f"{name.replace(':', '_')}:{value}") + "\r\n"
 
 
 def _title(section: str) -> str:
@@ -159,7 +164,7 @@ def _server(node: Node, facts: Facts) -> list[tuple[str, Any]]:
         ("uptime_in_seconds", uptime),
         ("uptime_in_days", uptime // 86400),
         ("executable", sys.executable),
-        ("config_file", ""),
+        ("config_file", facts.get("config_file", "")),
     ]
 
 
@@ -241,6 +246,7 @@ def _stats(node: Node, facts: Facts) -> list[tuple[str, Any]]:
         ("total_net_input_bytes", facts.get("input_bytes", 0)),
         ("total_net_output_bytes", facts.get("output_bytes", 0)),
         ("rejected_connections", facts.get("connections_rejected", 0)),
+        ("evicted_clients", facts.get("evicted_clients", 0)),
         ("expired_keys", facts.get("expired_keys", 0)),
         ("evicted_keys", facts.get("evicted_keys", 0)),
         *_hits(facts),

@@ -1,0 +1,86 @@
+"""Enforces `maxmemory-clients`, so that slow readers cannot make a cache evict its keys."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from typing import Any, Final
+
+logger = logging.getLogger(__name__)
+
+WARN_AGAIN_SECONDS: Final = 60.0
+RELEASE_SECONDS: Final = 0.005  # a transport frees its buffers in the next turn of the loop
+
+
+def unsent_bytes(client: Any) -> int:
+    """The output that waits for a client to read it."""
+    transport = client.transport
+    return 0 if transport is None else len(client.out) + int(transport.get_write_buffer_size())
+
+
+def buffered_bytes(client: Any) -> int:
+    """The unsent output and the unparsed input of a client."""
+    return 0 if client.transport is None else unsent_bytes(client) + int(client.parser.pending)
+
+
+class ClientMemory:
+    """Disconnects the clients with the largest buffers while all together exceed the limit.
+
+    `clients` is a live view of the connections. Loop thread only.
+    """
+
+    def __init__(self, clients: Iterable[Any], stats: Any, loop: Any) -> None:
+        self._clients = clients
+        self._stats = stats
+        self._loop = loop
+        self.bytes_max = 0  # 0 sets no limit
+        self._estimate_bytes = 0  # the last total, plus the large replies since then
+        self._releasing = 0  # evicted clients whose buffers may not be free yet
+        self._warned_at = -WARN_AGAIN_SECONDS
+
+    def grew(self, size: int) -> None:
+        """A client is behind with reading. One turn can produce gigabytes, so check at once."""
+        self._estimate_bytes += size
+        if self._estimate_bytes > self.bytes_max:
+            self.enforce()
+
+    def enforce(self) -> bool:
+        """Disconnect clients until the others are within the limit.
+
+        Returns whether the buffers of such clients still await their release by the event loop.
+        """
+        self._estimate_bytes = 0
+        if not self.bytes_max:
+            return False
+        # As in Redis, exempt clients do not count either. The links between groups are exempt.
+        sizes = {
+            client: size
+            for client in self._clients
+            if (size := buffered_bytes(client))
+            and client.is_evictable
+            and client.last_command != "raft.link"
+        }
+        total = sum(sizes.values())
+        for client in sorted(sizes, key=sizes.__getitem__, reverse=True):
+            if total <= self.bytes_max:
+                break
+            total -= sizes[client]
+            self._evict(client, sizes[client])
+        self._estimate_bytes = total
+        return self._releasing > 0
+
+    def _evict(self, client: Any, size: int) -> None:
+        client.abort()
+        self._releasing += 1
+        self._loop.call_later(RELEASE_SECONDS, self._released)
+        self._stats.evicted += 1
+        if self._loop.time() - self._warned_at >= WARN_AGAIN_SECONDS:
+            self._warned_at = self._loop.time()
+            logger.warning(
+                "client %s closed: its buffers hold %s bytes, and clients together exceed "
+                "maxmemory-clients; evicted_clients in INFO counts any others",
+                client.peer, f"{size:,}",
+            )  # fmt: skip
+
+    def _released(self) -> None:
+        self._releasing -= 1
