@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from pyraft_fast import raft
-from pyraft_fast.settings import Settings
+from pyraft_fast.settings import Settings, memory
 
 ROOT = Path(__file__).resolve().parents[1]
 SYSTEMD = ROOT / "examples" / "systemd"
@@ -53,6 +53,19 @@ def test_the_unit_starts_one_of_three_nodes() -> None:
     (command,) = unit()["ExecStart"]
     assert command.split()[0].endswith("/pyraft-fast")
     assert command.endswith("$FLAGS")
+
+
+def test_the_unit_restarts_a_node_that_sighup_has_stopped() -> None:
+    assert unit()["Restart"] == ["always"]  # the node exits with status 0
+
+
+def test_pods_are_replaced_only_by_eviction_and_have_room_for_snapshots() -> None:
+    spec = yaml.safe_load((ROOT / "examples/kubernetes/statefulset.yaml").read_text())["spec"]
+    assert spec["updateStrategy"] == {"type": "OnDelete"}
+    (container,) = spec["template"]["spec"]["containers"]
+    flags = dict(flag.split("=", 1) for flag in container["args"])
+    limit = memory(container["resources"]["limits"]["memory"])
+    assert 0 < 2 * memory(flags["--maxmemory"]) <= limit
 
 
 def test_three_nodes_of_compose_know_each_other() -> None:

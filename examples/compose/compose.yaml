@@ -3,7 +3,7 @@
 x-node: &node
   build: ../..
   image: pyraft-fast
-  restart: on-failure
+  restart: unless-stopped
   stop_grace_period: 60s
   read_only: true
   cap_drop: [ALL]

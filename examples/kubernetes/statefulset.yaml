@@ -7,6 +7,9 @@ spec:
   serviceName: pyraft-fast-nodes
   replicas: 3
   podManagementPolicy: Parallel # none is ready before a majority is there
+  # A rolling update ignores the disruption budget. With Parallel, it deletes a second pod while
+  # another one is down, which costs the majority. So restart.sh replaces the pods instead.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app.kubernetes.io/name: pyraft-fast}
   template:
@@ -41,6 +44,8 @@ spec:
             - --requirepass-file=/secrets/password
             - --cluster-secret-file=/secrets/cluster-secret
             - --http=0.0.0.0:8080
+            - --maxmemory=1gb # half of the memory limit below
+            - --maxmemory-clients=25%
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -64,8 +69,11 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
+          lifecycle:
+            preStop: # services take a moment to stop sending new clients to a pod
+              exec: {command: [sleep, "5"]}
           resources: # all data are in memory, and a snapshot may need as much again for a while
-            requests: {cpu: 500m, memory: 1Gi}
+            requests: {cpu: 500m, memory: 2Gi}
             limits: {memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false

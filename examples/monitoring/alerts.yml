@@ -10,6 +10,23 @@ groups:
           summary: "{{ $labels.job }} has no leader"
           description: No node reaches a majority, so the cluster answers neither reads nor writes. Start the missing nodes, or see `pyraft-fast recover`.
 
+      # The rule above needs a node that answers. With service discovery, dead nodes have no `up`.
+      - alert: PyraftAllNodesDown
+        expr: max by (job) (up{job=~"pyraft.*"}) == 0 or (max by (job) (max_over_time(up{job=~"pyraft.*"}[1d])) unless max by (job) (up))
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "no node of {{ $labels.job }} answers"
+          description: All nodes are dead, or Prometheus cannot reach them. Their logs and dmesg say why they ended.
+
+      - alert: PyraftGroupDown
+        expr: max by (job, group) (pyraft_group_up) == 0 unless max by (job, group) (pyraft_group_slots) == 0
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: "group {{ $labels.group }} of {{ $labels.job }} has no leader"
+          description: The keys in its slots are unavailable. `pyraft-fast status` shows which of its nodes are down.
+
       - alert: PyraftNodeDown
         expr: up{job=~"pyraft.*"} == 0
         for: 1m
@@ -40,7 +57,7 @@ groups:
           summary: "node {{ $labels.member }} is {{ $value }} entries behind"
 
       - alert: PyraftDataDiffer
-        expr: pyraft_differing_nodes > 0
+        expr: max_over_time(pyraft_differing_nodes[15m]) > 0 # a node that differs soon exits
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} knows of nodes with other data"

@@ -1,0 +1,46 @@
+"""An outage raises a critical alert, even if it leaves no node to report it. Needs promtool."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+RULES = Path(__file__).resolve().parents[2] / "examples" / "monitoring" / "alerts.yml"
+WELL, FALLS = "1x20", "1x4 0x15"
+# The series of one node, and the critical alert that they raise.
+CASES = {
+    "all is well": ({"up": WELL, "pyraft_group_up": WELL, "pyraft_group_slots": WELL}, None),
+    "all nodes are dead": ({"up": FALLS}, "PyraftAllNodesDown"),
+    "all targets are gone": ({"up": "1x4 stale"}, "PyraftAllNodesDown"),
+    "a group is down": (
+        {"up": WELL, "pyraft_group_up": FALLS, "pyraft_group_slots": WELL}, "PyraftGroupDown",
+    ),
+    "a spare is down": ({"up": WELL, "pyraft_group_up": FALLS, "pyraft_group_slots": "0x20"}, None),
+    "a node differed and left": (
+        {"up": WELL, "pyraft_differing_nodes": "0x9 1 stale"}, "PyraftDataDiffer",
+    ),
+}  # fmt: skip
+
+
+@pytest.mark.skipif(not shutil.which("promtool"), reason="promtool is not installed")
+@pytest.mark.parametrize("case", CASES)
+def test_critical_alerts(tmp_path: Path, case: str) -> None:
+    series, alert = CASES[case]
+    expected = [{"labels": f'{{alertname="{alert}"}}', "value": 1}] if alert else []
+    query = 'count by (alertname) (ALERTS{severity="critical",alertstate="firing"})'
+    test = {
+        "interval": "1m",
+        "input_series": [
+            {"series": f'{name}{{job="pyraft",group="1"}}', "values": values}
+            for name, values in series.items()
+        ],
+        "promql_expr_test": [{"expr": query, "eval_time": "15m", "exp_samples": expected}],
+    }
+    file = tmp_path / "test.yml"
+    file.write_text(json.dumps({"rule_files": [str(RULES)], "tests": [test]}))
+    done = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
