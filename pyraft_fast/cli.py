@@ -14,7 +14,7 @@ import gc
 import os
 import re
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from pyraft_fast.errors import ConfigError, RaftException, StartError, StorageError
 
@@ -74,6 +74,15 @@ def _prepare_process() -> None:
     logging.lastResort.setLevel(logging.WARNING)
 
 
+def _flag_file(argv: Sequence[str]) -> Iterator[str]:
+    """Put `--config` before a file. It may follow flags, such as those of a container's image."""
+    for at, word in enumerate(argv):
+        is_value = at and argv[at - 1].startswith("-") and "=" not in argv[at - 1]
+        if not (word.startswith("-") or is_value) and (at == 0 or word.endswith(".conf")):
+            yield "--config"
+        yield word
+
+
 def run_node(argv: Sequence[str]) -> int:
     """Start a node from its flags and wait until it has stopped."""
     from pyraft_fast.flags import LOCAL_ADDRESS, REDIS_FLAGS, Parser, join_lists
@@ -88,8 +97,7 @@ def run_node(argv: Sequence[str]) -> int:
         advice=REDIS_FLAGS,
     )
     parser.set_defaults(raft_default_address=LOCAL_ADDRESS)
-    has_file = bool(argv) and not argv[0].startswith("-")
-    args = parse_default_args(parser, join_lists(["--config", *argv] if has_file else argv))
+    args = parse_default_args(parser, join_lists(_flag_file(argv)))
     if args.raft_group_count > 1 and args.raft_group_number is None:
         from pyraft_fast.sharding.launcher import launch
 

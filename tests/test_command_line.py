@@ -31,6 +31,7 @@ def said(words: str, capsys: pytest.CaptureFixture[str]) -> tuple[object, str]:
         ("redis://:sesame@host", "pyraft-fast status ADDRESS"),
         ("-a redis://:sesame", "not HOST:PORT"),
         ("--bind 127.0.0.1 -::1 host:1", "the port belongs in -a"),
+        ("--dir /data redis.conf", "cannot read redis.conf: No such file"),
         ("--fsnyc never", "did you mean --fsync?"),
         ("--port 6379", "give the address with -a"),
         ("--appendfsync=no", "use --fsync"),
