@@ -238,7 +238,8 @@ def parse_default_args(
     configure_logging(args.loglevel, args.logfile, group)
     for warning in () if is_launched() else warnings:  # the launcher has logged them
         logging.getLogger(__name__).warning("%s: %s", args.raft_config, warning)
-    if isinstance(args.addr, GuessedAddress) and is_loopback(args.addr.rpartition(":")[0]):
+    is_guessed = isinstance(args.addr, GuessedAddress) and not checked.bind
+    if is_guessed and is_loopback(checked.bind_host):
         logging.getLogger(__name__).warning(
             "found no outward-facing address, so the node listens on %s, for this machine alone; "
             "to let other machines reach it, give an address with -a IP:PORT",
