@@ -19,6 +19,7 @@ from glob import glob
 from importlib.metadata import version
 from multiprocessing import get_context, set_start_method
 from pathlib import Path
+from threading import Lock
 from typing import Any
 from zipfile import ZipFile
 
@@ -38,9 +39,10 @@ if BUILDS:
 if not shutil.which(sysconfig.get_config_var("CC").split()[0]):
     os.environ.setdefault("CC", "cc")
 
+BEGAN = time.monotonic()
 TRACE = bool(os.environ.get("PYRAFT_FAST_TRACE"))
 LEVEL = os.environ.get("PYRAFT_FAST_OPT", "1")  # the C compiler's -O; 0 halves the build time
-JOBS = os.cpu_count() or 1
+JOBS = len(os.sched_getaffinity(0))  # a container may have few of its host's processors
 # The build cache. Checkouts can share it, as the wheel test does.
 OBJECTS = Path(os.environ.get("PYRAFT_FAST_OBJECTS", "build/objects"))
 UNUSED_SECONDS_MAX = 7 * 24 * 3600
@@ -119,6 +121,12 @@ HOT = {
 }  # fmt: skip
 
 
+def report(text: str) -> None:
+    """Show progress. pip hides our output, so `make` names a file to write to instead."""
+    with open(os.environ.get("PYRAFT_FAST_PROGRESS", "/dev/stdout"), "a") as out:
+        print(f"  {time.monotonic() - BEGAN:3.0f} s  {text}", file=out)
+
+
 def extension(name: str, source: str) -> Extension:
     return Extension(
         name,
@@ -173,6 +181,7 @@ def all_extensions() -> list[Extension]:
     if MADE.exists():
         os.utime(MADE)
         return [Extension(name, []) for name in ZipFile(MADE).namelist()]
+    report("translating Python and Cython to C")
     groups = [beside(compiled, "_consensus", CONSENSUS), beside(compiled, "_handlers", HANDLERS)]
     made = [*hot_path(), *(one for wait in groups for one in wait())]
     # Largest first, so that the build does not end with one CPU on a long job.
@@ -186,6 +195,23 @@ def beside(function: Callable[..., Any], *given: Any) -> Callable[[], Any]:
     fork.Process(target=lambda: sender.send(function(*given))).start()
     sender.close()  # if the child fails, it prints why and we get an EOFError
     return result.recv
+
+
+class Progress:
+    """Reports each tenth of the C source that has been compiled."""
+
+    def __init__(self, sources: list[str]) -> None:
+        self._total_bytes = sum(map(os.path.getsize, sources))
+        self._done_bytes = 0
+        self._lock = Lock()
+        report(f"compiling {len(sources)} C files on {JOBS} processor{'s' * (JOBS > 1)}")
+
+    def advance(self, source: str) -> None:
+        with self._lock:
+            before = 10 * self._done_bytes // self._total_bytes
+            self._done_bytes += os.path.getsize(source)
+            if (tenths := 10 * self._done_bytes // self._total_bytes) > before:
+                report(f"{10 * tenths} % compiled")
 
 
 class BuildSideBySide(build_ext):
@@ -213,6 +239,7 @@ class BuildSideBySide(build_ext):
         self.compiler.linker_so = [flag for flag in linker if not flag.startswith("-Wl,-rpath,")]
         pool = ThreadPoolExecutor(JOBS)
         compile_some = self.compiler.compile
+        progress = Progress([source for made in self.extensions for source in made.sources])
 
         def compile_one(source: str, **options: Any) -> str:
             (made,) = self.compiler.object_filenames([source], output_dir=options["output_dir"])
@@ -234,6 +261,7 @@ class BuildSideBySide(build_ext):
                 (made,) = compile_some([source], **options)
                 shutil.copyfile(made, f"{kept}.{os.getpid()}")
                 os.replace(f"{kept}.{os.getpid()}", kept)
+            progress.advance(source)
             return made
 
         def compile_all(sources: list[str], **options: Any) -> list[str]:
