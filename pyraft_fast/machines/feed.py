@@ -142,10 +142,18 @@ class Feed:
             self._bytes -= _size(oldest.stored)
 
     def _wake(self) -> None:
-        if self._waiting:
-            for waiting in list(self._waiting):
-                self.leave(waiting)
-                waiting.set(None)
+        """Wake the readers once the entries at hand are applied.
+
+        A reader that woke at a command's first change would take the GIL from the command, and go
+        back to sleep before its second.
+        """
+        deferred = self._store.changes.deferred
+        if deferred is not None and self._waiting:
+            deferred[self._wake] = None
+            return
+        for waiting in list(self._waiting):
+            self.leave(waiting)
+            waiting.set(None)
 
     # From the node
 

@@ -432,6 +432,8 @@ class Shard(VersionOwner):
         if not self._is_whole or (self.standstill and not self.standstill.is_fetching):
             return  # `drain` is called again after the load or standstill
         until = self.system.monotonic() + SLICE_SECONDS
+        changes = self.host.store.changes
+        deferred = changes.deferred = {}
         try:
             while self.consensus is not None and self._drain_some(self.consensus):
                 if self.system.monotonic() > until:
@@ -439,6 +441,9 @@ class Shard(VersionOwner):
                     break
         except Exception as error:
             self._apply_failed(error)
+        changes.deferred = None
+        for call in deferred:
+            call()
         if self.outcomes.unwritten:
             self.outcomes.write()
         if not self.guard.turn():  # before any answer leaves

@@ -31,6 +31,8 @@ class Changes:
         self.on_switch: Callable[[], None] = lambda: None
         self.on_expired: dict[str, Callable[[Key], None]] = {}  # by name of the store
         self.on_replaced: Callable[[], None] = lambda: None  # all data were replaced
+        # While a run of entries is applied: the calls to make at its end, each once.
+        self.deferred: dict[Callable[[], None], None] | None = None
         self.share: Callable[[dict[str, str]], Any] | None = None  # see `shared_settings`
         self.hides_expiry: Callable[[Key], bool] | None = None  # see `sharding.router`
         self.is_heard = False  # keyspace events have subscribers
