@@ -5,7 +5,6 @@ from __future__ import annotations
 import io
 import os
 import random
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -27,7 +26,8 @@ from pyraft_fast.storage.disk import OS_DISK, Disk
 from pyraft_fast.storage.lock import lock_folder
 from pyraft_fast.storage.snapshot import Meta, newest_valid, read_items, snapshot_path
 from pyraft_fast.storage.snapshot import write_snapshot as write_file
-from tests.storage.fakedisk import FakeDisk, PowerLoss
+from tests.simulator.disk import FakeDisk
+from tests.simulator.loop import PowerLoss
 
 OLD, NEW = 7, 9
 NID = "1"
@@ -200,46 +200,19 @@ def make_survivor(membership: Membership) -> rescue.Survivor:
 # Crashes
 
 
-class Folders(FakeDisk):
-    """A fake disk with folders, each of which is listed and synced separately."""
-
-    def listdir(self, folder: str) -> list[str]:
-        if self.dead:
-            raise PowerLoss
-        return [os.path.basename(path) for path in self.names if os.path.dirname(path) == folder]
-
-    def fsync_dir(self, folder: str) -> None:
-        self._step("fsync_dir", folder)
-        if not self._half():
-            changes, self.folder_changes = self.folder_changes, []
-            for change in changes:
-                if getattr(change, "folder", None) == folder:
-                    change(self.durable_names)
-                else:
-                    self.folder_changes.append(change)
-        self._finish()
-
-    def _change(self, change: Callable[[dict[str, object]], object]) -> None:
-        before = set(self.names)
-        change(self.names)
-        (path,) = set(self.names) - before or before - set(self.names)
-        change.folder = os.path.dirname(path)  # type: ignore[attr-defined]
-        self.folder_changes.append(change)  # type: ignore[arg-type]
-
-
 def no_folder(path: str) -> None:
     """Do nothing, because a fake disk needs no folders created."""
 
 
-def prepared(seed: int, with_snapshot: bool) -> Folders:
-    disk = Folders(seed)
+def prepared(seed: int, with_snapshot: bool) -> FakeDisk:
+    disk = FakeDisk(seed)
     write_log("/f", disk)
     if with_snapshot:
         write_snapshot("/f", 8, disk)
     return disk
 
 
-def attempt(disk: Folders) -> None:
+def attempt(disk: FakeDisk) -> None:
     if rescue.is_unfinished("/f", NID, disk):
         rescue.finish("/f", NID, disk)
     else:
@@ -261,14 +234,14 @@ def test_power_lost_at_every_step(seed: int, with_snapshot: bool) -> None:
         disk.crash_at = disk.steps + at
         with pytest.raises(PowerLoss):
             attempt(disk)
-        disk.reboot()
+        disk.lose_power()
         if rescue.is_unfinished("/f", NID, disk):
             seen.add("on the way")
             disk.crash_at = disk.steps + disk.random.randrange(1, 12)
             try:
                 attempt(disk)
             except PowerLoss:
-                disk.reboot()
+                disk.lose_power()
             disk.crash_at = None
             if rescue.is_unfinished("/f", NID, disk):
                 attempt(disk)
@@ -282,7 +255,7 @@ def test_power_lost_at_every_step(seed: int, with_snapshot: bool) -> None:
     assert seen >= {"old", "on the way"}
 
 
-@pytest.mark.parametrize("operation", ["create", "pwrite", "fdatasync", "rename", "fsync_dir"])
+@pytest.mark.parametrize("operation", ["create", "write", "sync", "rename", "sync folder"])
 @pytest.mark.parametrize("calls", range(1, 14, 3))
 def test_an_operation_that_fails_can_be_repeated(operation: str, calls: int) -> None:
     disk = prepared(calls, True)
@@ -290,22 +263,22 @@ def test_an_operation_that_fails_can_be_repeated(operation: str, calls: int) -> 
     try:
         attempt(disk)
     except StorageError:
-        disk.faults = {}
+        disk.failures.clear()
         begun = rescue.is_unfinished("/f", NID, disk)
         if begun or rescue.examine("/f", NID, disk).identity.cluster == OLD:
             attempt(disk)
-    disk.faults = {}
+    disk.failures.clear()
     check_new("/f", disk, 8)
 
 
 def test_a_full_disk_leaves_everything_as_it_was() -> None:
     disk = prepared(1, True)
     before = rescue.examine("/f", NID, disk)
-    paths = sorted(disk.names)
-    disk.capacity = sum(len(each.live) for each in disk.names.values()) + 40_000
+    paths = sorted(disk.files)
+    disk.capacity = sum(len(each.live) for each in disk.files.values()) + 40_000
     with pytest.raises(StorageError, match="No space"):
         attempt(disk)
-    assert sorted(disk.names) == paths
+    assert sorted(disk.files) == paths
     assert rescue.examine("/f", NID, disk) == before
 
 

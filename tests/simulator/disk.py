@@ -1,8 +1,10 @@
 """An in-memory disk that tracks both what reads see and what survives a power loss.
 
 Between two syncs of a file, each 512-byte sector may persist in any of its versions, independently
-of the others. Until the folder is synced, any subset of its changes may persist. A machine can
-crash before, during or after any operation (see `arm`).
+of the others. Until a folder is synced, any subset of its changes may persist. A machine can crash
+before, during or after any operation (see `arm` and `crash_at`), and any operation can fail.
+
+The simulator's machines use this disk, and so do the tests of the storage code.
 """
 
 from __future__ import annotations
@@ -10,6 +12,7 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Callable
+from dataclasses import dataclass
 from random import Random
 from typing import NamedTuple
 
@@ -40,28 +43,49 @@ class Trap(NamedTuple):
     power: bool
 
 
-class Disk:
-    """Implements `pyraft_fast.storage.disk.Disk` for one folder of one machine."""
+@dataclass
+class Failure:
+    """An error for `times` calls in a row, after `countdown` - 1 that succeed."""
+
+    countdown: int
+    error: int
+    times: int
+
+
+class FakeDisk:
+    """Implements `pyraft_fast.storage.disk.Disk` for one machine."""
 
     def __init__(
-        self, rng: Random, count: Callable[[str], None], ended: Callable[[str, Trap], None]
+        self,
+        seed: int = 0,
+        capacity: int | None = None,
+        count: Callable[[str], None] = lambda fault: None,
+        ended: Callable[[str, Trap], None] = lambda operation, trap: None,
     ) -> None:
-        self.random = rng
+        self.random = Random(seed)
         self.count = count  # called when a fault strikes
         self.ended = ended  # called with the operation when a trap fires
         self.files: dict[str, File] = {}
         self.durable_names: dict[str, File] = {}
         self.changes: list[tuple[str, str, File]] = []  # (removed, added, file), unsynced
         self.open_files: dict[int, File] = {}
-        self.next_fd = 1000
-        self.capacity: int | None = None
+        self.next_fd = self._dropped_fd = 1000
+        self.calls: list[str] = []  # each of OPERATIONS so far, with the path if it takes one
+        self.capacity = capacity
         self.was_short = False  # free space was queried while the capacity was limited
-        self.short_writes = 0.0
-        self.sync_failures = 0
+        self.short_writes = 0.0  # the share of reads and writes that transfer only a part
+        self.short_write_unit_bytes = SECTOR  # the kernel copies page by page
+        self.failures: dict[str, Failure] = {}
         self.traps: dict[str, list[int | Trap]] = {}
+        self.crash_at: int | None = None  # the power fails when `steps` reaches this
         self.is_dead = False
         self.faults: list[tuple[str, str]] = []  # the (file, error) faults this node has seen
         self.rotten: list[str] = []  # files with a flipped bit
+
+    @property
+    def steps(self) -> int:
+        """How many operations have changed something, or tried to."""
+        return len(self.calls)
 
     # Faults
 
@@ -69,12 +93,17 @@ class Disk:
         """Crash at the `count`-th `operation` from now."""
         self.traps[operation] = [count, trap]
 
+    def fail(self, operation: str, count: int = 1, error: int = errno.EIO, times: int = 1) -> None:
+        """Make `times` calls of `operation` fail, starting with the `count`-th from now."""
+        assert operation in OPERATIONS
+        self.failures[operation] = Failure(count, error, times)
+
     def disarm(self) -> None:
         """Stop injecting faults."""
         self.traps.clear()
-        self.capacity = None
+        self.failures.clear()
+        self.capacity = self.crash_at = None
         self.short_writes = 0.0
-        self.sync_failures = 0
 
     def _fault(self, number: int, path: str) -> OSError:
         """Record a fault and return its error."""
@@ -84,7 +113,7 @@ class Disk:
 
     def fill(self, room: int) -> None:
         """Leave space for only `room` more bytes."""
-        self.capacity = sum(len(file.live) for file in self.files.values()) + room
+        self.capacity = self._used() + room
 
     def rot(self) -> str:
         """Corrupt one synced byte of one file. Return its location, or "" if there is none."""
@@ -95,12 +124,16 @@ class Disk:
         file = self.files[name]
         end = len(bytes(file.durable).rstrip(b"\0")) or len(file.durable)
         offset = self.random.randrange(end)
-        mask = 1 << self.random.randrange(8)
+        self.flip(name, offset, 1 << self.random.randrange(8))
+        self.rotten.append(name)
+        return f"{os.path.basename(name)} at {offset}"
+
+    def flip(self, path: str, offset: int, mask: int) -> None:
+        """Change one synced byte, both in the cache and on the platter."""
+        file = self.files[path]
         file.durable[offset] ^= mask
         if offset < len(file.live):
             file.live[offset] ^= mask
-        self.rotten.append(name)
-        return f"{os.path.basename(name)} at {offset}"
 
     def remove(self, ending: str) -> list[str]:
         """Delete the files with this ending, as a cleanup job does. Return their names."""
@@ -111,6 +144,7 @@ class Disk:
     def drop_descriptors(self) -> None:
         """Close all files, as when the processes die but the machine stays up."""
         self.open_files.clear()
+        self._dropped_fd = self.next_fd
         self.is_dead = False
 
     def lose_power(self) -> None:
@@ -118,12 +152,9 @@ class Disk:
         rng = self.random
         names = dict(self.durable_names)
         way = rng.random()
-        for removed, added, file in self.changes:
+        for change in self.changes:
             if way < 0.3 or rng.random() < 0.5:
-                if removed:
-                    names.pop(removed, None)
-                if added:
-                    names[added] = file
+                _apply(names, *change)
         files: dict[int, File] = {id(file): file for file in self.files.values()}
         files.update((id(file), file) for file in names.values())
         for file in files.values():
@@ -131,6 +162,8 @@ class Disk:
         self.files = names
         self.durable_names = dict(names)
         self.changes.clear()
+        self.failures.clear()
+        self.crash_at = None
         self.drop_descriptors()
 
     def _settle(self, file: File) -> None:
@@ -189,6 +222,9 @@ class Disk:
         """Return the trap that fires at this operation, if any."""
         if self.is_dead:
             raise PowerLoss
+        self.calls.append(operation if operation in ("write", "sync") else f"{operation} {name}")
+        if self.crash_at is not None and self.steps >= self.crash_at:
+            self.arm(operation, 1, Trap(self.random.choice(PHASES), power=True))
         armed = self.traps.get(operation)
         if armed is None:
             return None
@@ -204,6 +240,34 @@ class Disk:
             raise PowerLoss
         return trap
 
+    def _failure(self, operation: str, file: File | str) -> OSError | None:
+        """Return the error with which this operation fails, if any."""
+        failure = self.failures.get(operation)
+        if failure is None:
+            return None
+        failure.countdown -= 1
+        if failure.countdown > 0:
+            return None
+        failure.times -= 1
+        if not failure.times:
+            del self.failures[operation]
+        self.count(f"failed {operation}")
+        return self._fault(failure.error, file if isinstance(file, str) else self._name(file))
+
+    def _begin(self, operation: str, path: str) -> Trap | None:
+        """Begin an operation on a folder. If it fails, it has no effect."""
+        trap = self._trap(operation, path)
+        if error := self._failure(operation, path):
+            raise error
+        return trap
+
+    def _file(self, fd: int) -> File:
+        """Return an open file. Using a descriptor after closing it is a bug, not a fault."""
+        if fd <= self._dropped_fd:
+            raise OSError(errno.EBADF, os.strerror(errno.EBADF))
+        assert fd in self.open_files, f"descriptor {fd} is closed"
+        return self.open_files[fd]
+
     def _is_half(self, trap: Trap | None) -> bool:
         """Decide whether an interrupted operation has no effect."""
         return trap is not None and trap.phase == DURING and self.random.random() < 0.5
@@ -211,7 +275,7 @@ class Disk:
     # The interface
 
     def create(self, path: str) -> int:
-        trap = self._trap("create", path)
+        trap = self._begin("create", path)
         if path in self.files:
             raise FileExistsError(errno.EEXIST, "exists", path)
         if self.capacity is not None and self._used() >= self.capacity:
@@ -241,18 +305,18 @@ class Disk:
         return self.next_fd
 
     def close(self, fd: int) -> None:
-        self.open_files.pop(fd, None)
+        if fd > self._dropped_fd:
+            assert self.open_files.pop(fd, None), f"descriptor {fd} is closed twice"
 
     def size(self, fd: int) -> int:
-        return len(self.open_files[fd].live)
+        return len(self._file(fd).live)
 
     def stat(self, file: int | str) -> Stat:
         if self.is_dead:
             raise PowerLoss
-        found = self.open_files.get(file) if isinstance(file, int) else self.files.get(file)
+        found = self._file(file) if isinstance(file, int) else self.files.get(file)
         if found is None:
-            number = errno.EBADF if isinstance(file, int) else errno.ENOENT
-            raise OSError(number, os.strerror(number))
+            raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), file)
         return Stat((0, id(found)), len(found.live))
 
     def pread(self, fd: int, size: int, offset: int) -> bytes:
@@ -261,38 +325,40 @@ class Disk:
         if self.short_writes and size > 1 and self.random.random() < self.short_writes:
             self.count("short read")
             size = self.random.randrange(1, size)
-        return bytes(self.open_files[fd].live[offset : offset + size])
+        return bytes(self._file(fd).live[offset : offset + size])
 
     def pwrite(self, fd: int, data: bytes | bytearray | memoryview, offset: int) -> int:
-        file = self.open_files.get(fd)
-        trap = self._trap("write", self._name(file) if self.traps else "")
-        if file is None:
-            raise OSError(errno.EBADF, os.strerror(errno.EBADF))
-        chunk = bytes(data)
+        trap = self._trap("write", self._name(self.open_files.get(fd)) if self.traps else "")
+        file, chunk = self._file(fd), bytes(data)
+        if error := self._failure("write", file):
+            self._store(file, self._torn(chunk, offset, 1), offset)  # a part may be stored
+            raise error
         if self.capacity is not None:
             chunk = self._fitting(file, chunk, offset)
         if self.short_writes and len(chunk) > 1 and self.random.random() < self.short_writes:
             whole = len(chunk)
-            chunk = self._torn(chunk, offset) or chunk  # the kernel copies page by page
+            chunk = self._torn(chunk, offset, self.short_write_unit_bytes) or chunk
             if len(chunk) < whole:
                 self.count("short writes")
         if trap is not None and trap.phase == DURING:
-            chunk = self._torn(chunk, offset)
-        live = file.live
-        end = offset + len(chunk)
-        if len(live) < offset:
-            live.extend(bytes(offset - len(live)))
-        live[offset:end] = chunk
-        if chunk:
-            file.pending.append((offset, chunk))
+            chunk = self._torn(chunk, offset, SECTOR)
+        self._store(file, chunk, offset)
         if trap is not None:
             raise PowerLoss
         return len(chunk)
 
-    def _torn(self, chunk: bytes, offset: int) -> bytes:
-        """Return a prefix of a write: whole sectors, or whole pages if the process is killed."""
+    def _store(self, file: File, chunk: bytes, offset: int) -> None:
+        live = file.live
+        if len(live) < offset:
+            live.extend(bytes(offset - len(live)))
+        live[offset : offset + len(chunk)] = chunk
+        if chunk:
+            file.pending.append((offset, chunk))
+
+    def _torn(self, chunk: bytes, offset: int, unit_bytes: int) -> bytes:
+        """Return a prefix of a write, which ends at a multiple of `unit_bytes` in the file."""
         end = offset + self.random.randrange(len(chunk) + 1)
-        return chunk[: max(0, end // SECTOR * SECTOR - offset)]
+        return chunk[: max(0, end // unit_bytes * unit_bytes - offset)]
 
     def _used(self) -> int:
         return sum(len(file.live) for file in self.files.values())
@@ -310,17 +376,13 @@ class Disk:
         return chunk[:fits]
 
     def fdatasync(self, fd: int) -> None:
-        file = self.open_files.get(fd)
-        trap = self._trap("sync", self._name(file) if self.traps else "")
-        if file is None:
-            raise OSError(errno.EBADF, os.strerror(errno.EBADF))
-        if self.sync_failures:
-            self.sync_failures -= 1
-            self.count("failed sync")
+        trap = self._trap("sync", self._name(self.open_files.get(fd)) if self.traps else "")
+        file = self._file(fd)
+        if error := self._failure("sync", file):
             seen = bytearray(file.live)  # the kernel marks the pages clean and still serves them
             self._settle(file)
             file.live = seen
-            raise self._fault(errno.EIO, self._name(file))
+            raise error
         if not self._is_half(trap):
             self._harden(file)
         if trap is not None:
@@ -337,7 +399,7 @@ class Disk:
             durable.extend(bytes(len(file.live) - len(durable)))
 
     def rename(self, old: str, new: str) -> None:
-        trap = self._trap("rename", new)
+        trap = self._begin("rename", new)
         if old not in self.files:
             raise FileNotFoundError(errno.ENOENT, "no such file", old)
         if not self._is_half(trap):
@@ -348,7 +410,7 @@ class Disk:
             raise PowerLoss
 
     def unlink(self, path: str) -> None:
-        trap = self._trap("unlink", path)
+        trap = self._begin("unlink", path)
         if path not in self.files:
             raise FileNotFoundError(errno.ENOENT, "no such file", path)
         if not self._is_half(trap):
@@ -357,17 +419,22 @@ class Disk:
             raise PowerLoss
 
     def fsync_dir(self, folder: str) -> None:
-        trap = self._trap("sync folder", folder)
+        trap = self._begin("sync folder", folder)
         if not self._is_half(trap):
-            self.durable_names = dict(self.files)
-            self.changes.clear()
+            changes, self.changes = self.changes, []
+            for removed, added, file in changes:
+                if os.path.dirname(added or removed) == folder:
+                    _apply(self.durable_names, removed, added, file)
+                else:
+                    self.changes.append((removed, added, file))
         if trap is not None:
             raise PowerLoss
 
     def listdir(self, folder: str) -> list[str]:
         if self.is_dead:
             raise PowerLoss
-        found = [os.path.basename(path) for path in self.files]
+        paths = map(os.path.split, [*self.files])  # a copy, because a test's thread may add one
+        found = [name for parent, name in paths if parent == folder]
         self.random.shuffle(found)
         return found
 
@@ -381,3 +448,10 @@ class Disk:
 
     def _name(self, file: File | None) -> str:
         return next((name for name, known in self.files.items() if known is file), "?")
+
+
+def _apply(names: dict[str, File], removed: str, added: str, file: File) -> None:
+    """Apply one change to a folder's names."""
+    names.pop(removed, None)
+    if added:
+        names[added] = file

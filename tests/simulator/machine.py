@@ -21,7 +21,7 @@ from pyraft_fast.serving.process import service as service_module
 from pyraft_fast.settings import Settings
 from pyraft_fast.storage import snapshot as snapshot_module
 from pyraft_fast.worker.data.store import Store
-from tests.simulator.disk import Disk, Trap
+from tests.simulator.disk import FakeDisk, Trap
 from tests.simulator.loop import Process
 from tests.simulator.programs import worker_of
 from tests.simulator.system import ProcessExit, consensus_system, serving_system
@@ -284,7 +284,7 @@ class Machine:
         self.addr = f"{self.host_ip}:{self.port}"
         self.folder = f"/{nid}"
         rng = world.random
-        self.disk = Disk(Random(rng.getrandbits(64)), simulation.count, self.trapped)
+        self.disk = FakeDisk(rng.getrandbits(64), count=simulation.count, ended=self.trapped)
         self.clock = simulation.make_clock()
         self.ensemble: list[tuple[str, str]] = []
         self.serving: Process | None = None

@@ -378,7 +378,7 @@ class Nemesis:
         if machine is None:
             return False
         machine.say("a sync will fail")
-        machine.disk.sync_failures = 1
+        machine.disk.fail("sync")
         return True
 
     # Data loss

@@ -8,8 +8,7 @@ from random import Random
 from pyraft_fast._entry import KIND_COMMANDS, KIND_CONFIG, seal
 from pyraft_fast.consensus.wal import Wal
 from pyraft_fast.storage.segments import HardState, Recovered
-
-from .fakedisk import FakeDisk
+from tests.simulator.disk import FakeDisk
 
 FOLDER = "/d"
 NID = "n_1"

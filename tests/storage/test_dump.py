@@ -10,8 +10,8 @@ from pyraft_fast.core.membership import Member, Membership
 from pyraft_fast.errors import StorageError
 from pyraft_fast.storage import dump, snapshot
 from pyraft_fast.storage.segments import HardState, find_segments
+from tests.simulator.disk import FakeDisk
 
-from .fakedisk import FakeDisk
 from .model import CLUSTER, FOLDER, INCARNATION, NID, config
 
 
@@ -58,20 +58,20 @@ def test_a_log_is_shown_record_by_record(log):
 
 def test_damage_is_the_last_line_and_does_not_hide_what_is_before(log):
     disk, path = log
-    at = bytes(disk.names[path].live).index(b"two words")
-    disk.rot(path, at, 1)
+    at = bytes(disk.files[path].live).index(b"two words")
+    disk.flip(path, at, 1)
     lines = list(dump.lines(path, disk))
     assert "noop index=1" in "\n".join(lines)
     assert lines[-1].startswith("DAMAGED at ")
     assert "says it was synced" in lines[-1]
-    disk.rot(path, 70, 1)
+    disk.flip(path, 70, 1)
     assert list(dump.lines(path, disk))[-1].startswith("DAMAGED at 0")
 
 
 def test_a_torn_end_is_called_torn(log):
     disk, path = log
-    end = len(bytes(disk.names[path].live).rstrip(b"\0"))
-    disk.names[path].live[end + 2000 : end + 2003] = b"xyz"
+    end = len(bytes(disk.files[path].live).rstrip(b"\0"))
+    disk.files[path].live[end + 2000 : end + 2003] = b"xyz"
     assert list(dump.lines(path, disk))[-1].startswith(f"TORN at {end}")
 
 
@@ -91,7 +91,7 @@ def test_a_snapshot_is_shown_item_by_item():
         "'a b' [2] until 1234 ['x']",
         "end, 2 keys, all checksums match",
     ]
-    disk.rot(path, len(disk.names[path].live) - 1, 1)
+    disk.flip(path, len(disk.files[path].live) - 1, 1)
     lines = list(dump.lines(path, disk))
     assert "k [1] 'v'" in lines
     assert lines[-1].startswith("DAMAGED: ")

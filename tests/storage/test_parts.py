@@ -26,8 +26,7 @@ from pyraft_fast.storage import dump, snapshot
 from pyraft_fast.storage.disk import Disk
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
-
-from .fakedisk import FakeDisk
+from tests.simulator.disk import FakeDisk
 
 PATH = "/d/x.dat"
 META = snapshot.Meta(7, 40, 3, 1_700_000_000_123, b"members", {9: (2, 5)}, 1)
@@ -47,7 +46,7 @@ def shorten(patch: pytest.MonkeyPatch, item: int = 300, chunk: int = 500) -> Non
 def written(store: Store, disk: FakeDisk, path: str = PATH) -> bytes:
     meta = META._replace(keys=len(store.data))
     snapshot.write_snapshot(path, meta, store.dump_items(), disk)
-    return bytes(disk.names[path].live)
+    return bytes(disk.files[path].live)
 
 
 def loaded(disk: Disk, path: str = PATH) -> Store:
@@ -72,13 +71,13 @@ def raw_items(data: bytes) -> list[list[Any]]:
 def put_raw(disk: FakeDisk, chunks: list[list[Any]]) -> None:
     """Write a snapshot with exactly these chunks of items, and valid checksums."""
     snapshot.write_snapshot(PATH, META, [], disk)
-    data = bytes(disk.names[PATH].live)
+    data = bytes(disk.files[PATH].live)
     data = data[: header(data).length]
     assert header(data).kind == KIND_META
     for items in chunks:
         data += seal(KIND_CHUNK, 40, 3, 0, 0, 0, 0, len(items), packb(items))
     end = packb([sum(map(len, chunks)), crc32c(data)])
-    disk.names[PATH].live[:] = data + seal(KIND_END, 40, 3, 0, 0, 0, 0, 0, end)
+    disk.files[PATH].live[:] = data + seal(KIND_END, 40, 3, 0, 0, 0, 0, 0, end)
 
 
 def grown_set(count: int) -> RedisSet:
@@ -186,7 +185,7 @@ def test_any_store_comes_back(
         assert written(twin, FakeDisk()) == file
         items = list(snapshot.read_items(PATH, disk))
         snapshot.write_snapshot("/d/y.dat", META._replace(keys=len(data)), items, disk)
-        assert bytes(disk.names["/d/y.dat"].live) == file
+        assert bytes(disk.files["/d/y.dat"].live) == file
     snapshot.write_snapshot("/d/z.dat", META, items, disk)
     assert shown(loaded(disk, "/d/z.dat")) == shown(store)
 
@@ -246,7 +245,7 @@ def test_parts_that_are_not_of_one_item_are_refused(name: str, each: bool) -> No
     put_raw(disk, [[item] for item in items] if each else [items])
     with pytest.raises(DamagedFile, match=why):
         list(snapshot.read_items(PATH, disk))
-    assert disk.fds == {}
+    assert disk.open_files == {}
 
 
 def test_whole_parts_are_an_item() -> None:

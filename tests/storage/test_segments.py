@@ -26,8 +26,8 @@ from pyraft_fast.storage.groups import (
 )
 from pyraft_fast.storage.segments import Positions, find_segments, read_log, read_segment
 from tests.samples import IS_LONG, examples
+from tests.simulator.disk import SECTOR, FakeDisk
 
-from .fakedisk import SECTOR, FakeDisk
 from .model import CLUSTER, FOLDER, INCARNATION, NID, record
 
 HEAD = Head(Identity(CLUSTER, NID, INCARNATION), 3, 10, 2, 1 << 16)
@@ -184,18 +184,18 @@ def test_every_wrong_byte_in_a_log_is_found_or_harmless(close):
     disk = make_log(close)
     good = contents(disk)
     found = harmless = 0
-    for path, inode in disk.names.items():
-        end = len(bytes(inode.live).rstrip(b"\0"))
+    for path, file in disk.files.items():
+        end = len(bytes(file.live).rstrip(b"\0"))
         for at in range(0, end, 1 if IS_LONG else 11):
-            for mask in {1, 1 << at % 8, 255, inode.live[at]} - {0}:
-                disk.rot(path, at, mask)
+            for mask in {1, 1 << at % 8, 255, file.live[at]} - {0}:
+                disk.flip(path, at, mask)
                 try:
                     assert contents(disk) == good, (path, at, mask)
                     harmless += 1
                 except DamagedFile as error:
                     assert path in str(error)
                     found += 1
-                disk.rot(path, at, mask)
+                disk.flip(path, at, mask)
     assert contents(disk) == good
     assert found > 10 * harmless > 0
 
@@ -204,21 +204,21 @@ def test_wrong_bytes_behind_the_end_cost_nothing():
     disk = make_log(True)
     good = contents(disk)
     path = find_segments(disk, FOLDER, NID)[-1].path
-    end = len(bytes(disk.names[path].live).rstrip(b"\0"))
-    for at in range(end, len(disk.names[path].live)):
-        disk.rot(path, at, 16)
+    end = len(bytes(disk.files[path].live).rstrip(b"\0"))
+    for at in range(end, len(disk.files[path].live)):
+        disk.flip(path, at, 16)
         try:
             assert contents(disk) == good
         except DamagedFile:
             assert at < end + 64  # it looks like a group that was there
-        disk.rot(path, at, 16)
+        disk.flip(path, at, 16)
 
 
 def test_a_missing_segment_in_the_middle_is_named():
     disk = make_log(True)
     segments = find_segments(disk, FOLDER, NID)
     assert len(segments) >= 3
-    del disk.names[segments[1].path]
+    del disk.files[segments[1].path]
     with pytest.raises(DamagedFile, match="files are missing"):
         Wal.open(FOLDER, NID, disk=disk)
 
@@ -226,7 +226,7 @@ def test_a_missing_segment_in_the_middle_is_named():
 def test_a_shortened_segment_is_named():
     disk = make_log(True)
     path = find_segments(disk, FOLDER, NID)[-1].path
-    del disk.names[path].live[4000:]
+    del disk.files[path].live[4000:]
     with pytest.raises(DamagedFile, match="4000 bytes"):
         Wal.open(FOLDER, NID, disk=disk)
 
@@ -254,12 +254,12 @@ def test_a_segment_of_another_log_is_named():
     path = find_segments(disk, FOLDER, NID)[-1].path
     other = FakeDisk()
     Wal.open(FOLDER, NID, cluster=CLUSTER, incarnation=5, disk=other, segment_bytes=4096)
-    data = bytearray(other.names[f"{FOLDER}/{names.segment_name(NID, 1)}"].live)
+    data = bytearray(other.files[f"{FOLDER}/{names.segment_name(NID, 1)}"].live)
     head, begin = decode_head(bytes(data))
     newest = find_segments(disk, FOLDER, NID)[-1].head.sequence
     moved = encode_head(head._replace(sequence=newest))
     data[:begin] = moved.ljust(begin, b"\0")
-    disk.names[path].live[:] = data
+    disk.files[path].live[:] = data
     with pytest.raises(DamagedFile, match="another log"):
         Wal.open(FOLDER, NID, disk=disk)
 

@@ -24,8 +24,8 @@ from pyraft_fast.storage import names, snapshot
 from pyraft_fast.storage.snapshot import Item, Keyed, Meta, PartialSnapshot
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.types import RedisSet
-
-from .fakedisk import FakeDisk, PowerLoss
+from tests.simulator.disk import FakeDisk
+from tests.simulator.loop import PowerLoss
 
 FOLDER = "/d"
 NID = "a_b"
@@ -62,7 +62,7 @@ def test_the_bytes_of_a_file_never_change():
     disk = FakeDisk()
     many = [*ITEMS, *((f"k{i}", i % 8, "v" * (37 * i), i or None) for i in range(400))]
     snapshot.write_snapshot(f"{FOLDER}/x.dat", meta(), many, disk)
-    data = bytes(disk.names[f"{FOLDER}/x.dat"].live)
+    data = bytes(disk.files[f"{FOLDER}/x.dat"].live)
     assert len(data) == 2959083
     wanted = "950fd9bb6281488011d543e74b9880c3aba86dd327c8211205f4b1bfae0df29d"
     assert hashlib.sha256(data).hexdigest() == wanted
@@ -81,7 +81,7 @@ def test_a_store_is_written_as_its_items_are():
     disk = FakeDisk()
     snapshot.write_snapshot(f"{FOLDER}/x.dat", meta(), dump, disk)
     snapshot.write_snapshot(f"{FOLDER}/y.dat", meta(), list(dump), disk)
-    assert disk.names[f"{FOLDER}/x.dat"].live == disk.names[f"{FOLDER}/y.dat"].live
+    assert disk.files[f"{FOLDER}/x.dat"].live == disk.files[f"{FOLDER}/y.dat"].live
     store.put("bad", {1, 2})
     with pytest.raises(CommandError, match=r"^key 'bad': a value of type set cannot be stored"):
         snapshot.write_snapshot(f"{FOLDER}/x.dat", meta(), dump, disk)
@@ -113,7 +113,7 @@ def test_the_size_is_told_and_no_descriptor_is_left(tmp_path):
     snapshot.verify_snapshot(path, disk)
     list(snapshot.read_items(path, disk))
     snapshot.read_meta(path, disk)
-    assert disk.fds == {}
+    assert disk.open_files == {}
 
 
 def test_an_empty_snapshot_is_a_snapshot():
@@ -162,7 +162,7 @@ def test_many_and_large_items_go_into_chunks_of_bounded_size():
     items.insert(700, ("big", 1, b"b" * (3 * SNAPSHOT_CHUNK_BYTES), None))
     path = put(disk, 5, items)
     assert [tuple(item) for item in snapshot.read_items(path, disk)] == items
-    writes = len([call for call in disk.calls if call.startswith("pwrite")])
+    writes = len([call for call in disk.calls if call.startswith("write")])
     assert 7 < writes < 14
 
 
@@ -186,7 +186,7 @@ def test_a_writer_looks_up_before_each_record_and_may_leave():
     looks: list[int] = []
 
     def look() -> None:
-        looks.append(len([call for call in disk.calls if call.startswith("pwrite")]))
+        looks.append(len([call for call in disk.calls if call.startswith("write")]))
         if len(looks) == 4:
             raise KeyboardInterrupt
 
@@ -202,7 +202,7 @@ def test_a_value_that_cannot_be_encoded_names_its_key_and_leaves_nothing(value):
     with pytest.raises(SnapshotError, match="'odd key'"):
         put(disk, 5, [("fine", 1, 1, None), ("odd key", 1, value, None)])
     assert disk.listdir(FOLDER) == []
-    assert disk.fds == {}
+    assert disk.open_files == {}
 
 
 def test_a_full_disk_leaves_nothing_behind():
@@ -216,27 +216,27 @@ def test_a_full_disk_leaves_nothing_behind():
 def test_every_wrong_byte_is_found():
     disk = FakeDisk()
     path = put(disk)
-    for at in range(len(disk.names[path].live)):
-        for mask in {1, 128, 255, disk.names[path].live[at]} - {0}:
-            disk.rot(path, at, mask)
+    for at in range(len(disk.files[path].live)):
+        for mask in {1, 128, 255, disk.files[path].live[at]} - {0}:
+            disk.flip(path, at, mask)
             with pytest.raises(DamagedFile):
                 snapshot.verify_snapshot(path, disk)
             with pytest.raises(DamagedFile):
                 list(snapshot.read_items(path, disk))
-            disk.rot(path, at, mask)
+            disk.flip(path, at, mask)
     snapshot.verify_snapshot(path, disk)
 
 
 def test_every_shorter_file_is_found_and_a_longer_one():
     disk = FakeDisk()
     path = put(disk)
-    whole = bytes(disk.names[path].live)
+    whole = bytes(disk.files[path].live)
     for size in range(len(whole)):
-        disk.names[path].live[:] = whole[:size]
+        disk.files[path].live[:] = whole[:size]
         with pytest.raises(DamagedFile):
             snapshot.verify_snapshot(path, disk)
     for tail in [b"\0", bytes(64), whole]:
-        disk.names[path].live[:] = whole + tail
+        disk.files[path].live[:] = whole + tail
         with pytest.raises(DamagedFile):
             snapshot.verify_snapshot(path, disk)
 
@@ -245,7 +245,7 @@ def test_a_missing_doubled_or_moved_record_is_found():
     disk = FakeDisk()
     items = [(f"k{i}", 1, b"v" * (SNAPSHOT_CHUNK_BYTES // 2), None) for i in range(4)]
     path = put(disk, 5, items)
-    whole = bytes(disk.names[path].live)
+    whole = bytes(disk.files[path].live)
     cuts = [0]
     while cuts[-1] < len(whole):
         cuts.append(cuts[-1] + int.from_bytes(whole[cuts[-1] : cuts[-1] + 4], "little"))
@@ -257,7 +257,7 @@ def test_a_missing_doubled_or_moved_record_is_found():
         [0, 2, 1, *range(3, len(parts))],
         [1, 0, *range(2, len(parts))],
     ]:
-        disk.names[path].live[:] = b"".join(parts[i] for i in order)
+        disk.files[path].live[:] = b"".join(parts[i] for i in order)
         with pytest.raises(DamagedFile):
             snapshot.verify_snapshot(path, disk)
 
@@ -269,7 +269,7 @@ def test_an_end_that_is_no_end_is_found():
     *records, _ = snapshot._records(path, disk)
     for payload in (b"", b"\xc1", packb(7), packb([6, "x"])):
         end = seal(KIND_END, 40, 3, meta().time_ms, 0, 0, 0, 0, payload)
-        disk.names[path].live[:] = b"".join(records) + end
+        disk.files[path].live[:] = b"".join(records) + end
         with pytest.raises(DamagedFile):
             snapshot.verify_snapshot(path, disk)
 
@@ -281,8 +281,8 @@ def test_the_newest_whole_snapshot_is_found_and_damaged_ones_are_told():
     found, complaints = snapshot.newest_valid(FOLDER, NID, disk)
     assert found is not None
     assert (found.path, found.meta.index, complaints) == (new, 30, [])
-    disk.rot(new, 200, 4)
-    disk.names[middle].live.clear()
+    disk.flip(new, 200, 4)
+    disk.files[middle].live.clear()
     found, complaints = snapshot.newest_valid(FOLDER, NID, disk)
     assert found is not None
     assert found.path == old
@@ -322,7 +322,7 @@ def test_two_snapshots_are_kept_and_leftovers_go():
     disk.close(disk.create(f"{FOLDER}/{names.snapshot_name('other', 1, 1)}{names.TEMPORARY}"))
     assert snapshot.prune(FOLDER, NID, disk=disk) == [paths[2], paths[0]]
     assert snapshot.remove_leftovers(FOLDER, NID, disk) == [paths[1] + names.TEMPORARY]
-    assert len(disk.names) == 3
+    assert len(disk.files) == 3
 
 
 def test_a_snapshot_that_is_to_be_loaded_stays_and_parts_of_older_ones_go():
@@ -330,10 +330,10 @@ def test_a_snapshot_that_is_to_be_loaded_stays_and_parts_of_older_ones_go():
     paths = [put(disk, index) for index in (10, 20, 30, 40)]
     parts = [PartialSnapshot(FOLDER, NID, 40, 3, 999, disk)]
     assert snapshot.prune(FOLDER, NID, [paths[0]], disk=disk) == [paths[1], parts[0]._path]
-    assert sorted(disk.names) == sorted([paths[0], *paths[2:]])
+    assert sorted(disk.files) == sorted([paths[0], *paths[2:]])
     newer = PartialSnapshot(FOLDER, NID, 41, 3, 999, disk)
     assert snapshot.prune(FOLDER, NID, disk=disk) == [paths[0]]
-    assert sorted(disk.names) == sorted([*paths[2:], newer._path])
+    assert sorted(disk.files) == sorted([*paths[2:], newer._path])
 
 
 def test_power_lost_at_every_step_of_writing():
@@ -351,7 +351,7 @@ def test_power_lost_at_every_step_of_writing():
             finished = True
         except PowerLoss:
             finished = False
-        disk.reboot()
+        disk.lose_power()
         found, complaints = snapshot.newest_valid(FOLDER, NID, disk)
         assert complaints == []
         assert found is not None
@@ -363,7 +363,7 @@ def test_power_lost_at_every_step_of_writing():
 
 
 def sent(disk: FakeDisk) -> bytes:
-    return bytes(disk.names[put(disk, 40)].live)
+    return bytes(disk.files[put(disk, 40)].live)
 
 
 def test_a_snapshot_arrives_in_chunks_and_gets_its_name():
@@ -375,8 +375,8 @@ def test_a_snapshot_arrives_in_chunks_and_gets_its_name():
     path = partial.finish()
     assert snapshot.newest_valid(FOLDER, NID, disk) == ((path, meta()), [])
     assert disk.listdir(FOLDER) == [names.snapshot_name(NID, 1_700_000_000, 40)]
-    assert disk.fds == {}
-    disk.reboot()
+    assert disk.open_files == {}
+    disk.lose_power()
     assert snapshot.verify_snapshot(path, disk) == meta()
 
 
@@ -385,7 +385,7 @@ def test_a_transfer_goes_on_where_it_stopped_and_others_are_removed():
     disk = FakeDisk()
     PartialSnapshot(FOLDER, NID, 30, 3, 999, disk).close()
     partial = PartialSnapshot(FOLDER, NID, 40, 3, len(data), disk)
-    assert len(disk.names) == 1
+    assert len(disk.files) == 1
     assert partial.write(0, data[:100])
     assert not partial.write(50, data[50:150])
     assert not partial.write(150, data[150:])
@@ -409,7 +409,7 @@ def test_a_snapshot_that_is_not_what_it_should_be_is_removed(what):
     partial.write(0, bytes(data[:-1] if what == "too short" else data))
     with pytest.raises(DamagedFile):
         partial.finish()
-    assert disk.names == {}
+    assert disk.files == {}
 
 
 def test_a_full_disk_keeps_what_arrived():
@@ -438,15 +438,15 @@ def test_what_could_not_be_synced_is_not_believed_the_next_time():
         disk = FakeDisk(seed)
         partial = PartialSnapshot(FOLDER, NID, 40, 3, len(data), disk)
         assert partial.write(0, data)
-        disk.fail("fdatasync")
+        disk.fail("sync")
         with pytest.raises(StorageError):
             partial.finish()
         partial.close()
-        assert disk.fds == {}
+        assert disk.open_files == {}
         partial = PartialSnapshot(FOLDER, NID, 40, 3, len(data), disk)
         partial.write(partial.offset, data[partial.offset :])
         path = partial.finish()
-        disk.reboot()
+        disk.lose_power()
         assert snapshot.verify_snapshot(path, disk) == meta()
 
 
@@ -464,7 +464,7 @@ def test_what_cannot_be_read_back_is_written_anew(monkeypatch):
         bad.setattr(disk, "pread", unreadable)
         with pytest.raises(StorageError, match="Input/output error"):
             partial.finish()
-    assert disk.names == {} == disk.fds
+    assert disk.files == {} == disk.open_files
     receive_again(disk, data)
 
 
@@ -482,7 +482,7 @@ def test_power_lost_while_a_snapshot_arrives():
             done = True
         except PowerLoss:
             pass
-        disk.reboot()
+        disk.lose_power()
         found, complaints = snapshot.newest_valid(FOLDER, NID, disk)
         assert complaints == []
         assert found is not None or not done

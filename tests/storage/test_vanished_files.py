@@ -9,8 +9,9 @@ from pyraft_fast.errors import DamagedFile
 from pyraft_fast.storage.manifest import check_log_end, forget_log, remains, write_manifest
 from pyraft_fast.storage.segments import read_log
 from pyraft_fast.storage.small import write_small
+from tests.simulator.disk import FakeDisk
+from tests.simulator.loop import PowerLoss
 
-from .fakedisk import FakeDisk, PowerLoss
 from .model import FOLDER, NID, fill, opened
 
 
@@ -28,11 +29,11 @@ def test_a_crash_while_the_log_is_written_back_never_leaves_a_shorter_log() -> N
         try:
             assert len(wal.rewrite_missing()) == len(wal.segments)
         except PowerLoss:
-            disk.reboot()
+            disk.lose_power()
             log = read_log(disk, FOLDER, NID)
             assert log is None or log.positions.last == last
         else:
-            disk.reboot()
+            disk.lose_power()
             wal, _ = Wal.open(FOLDER, NID, disk=disk)
             assert (wal.first, wal.last) == (1, last)
             return
@@ -46,7 +47,7 @@ def test_a_file_that_took_the_name_of_a_segment_is_kept() -> None:
     disk.rename(path, path + ".1")  # as logrotate does
     disk.pwrite(disk.create(path), b"other", 0)
     assert wal.rewrite_missing() == [path]
-    assert disk.names[path + ".kept"].live == b"other"
+    assert disk.files[path + ".kept"].live == b"other"
     assert wal.rewrite_missing() == []
 
 

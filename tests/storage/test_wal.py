@@ -18,8 +18,8 @@ from pyraft_fast.storage import names, reader
 from pyraft_fast.storage.disk import OS_DISK
 from pyraft_fast.storage.segments import HardState
 from pyraft_fast.storage.spares import CACHED_STEP_BYTES, STEP_BYTES, Spare, Spares
+from tests.simulator.disk import FakeDisk
 
-from .fakedisk import FakeDisk
 from .model import (
     CLUSTER,
     FOLDER,
@@ -90,7 +90,7 @@ def test_a_staged_group_is_written_by_the_caller():
         disk.fdatasync(piece.fd)
         wal.landed(True)
     assert [entry.index for entry in wal.read(1, 6, 10_000)] == [1, 2, 3, 4, 5]
-    disk.reboot()
+    disk.lose_power()
     assert Wal.open(FOLDER, NID, disk=disk, segment_bytes=SEGMENT_BYTES)[1].last == 5
 
 
@@ -218,7 +218,7 @@ def test_compact_keeps_what_only_unsynced_entries_replace(seed):
     fill(driver, 4)
     driver.append(HardState(2, "", 0), [record(1, 2, b"z" * 5000)], 1)  # in a new segment
     driver.compact(1)
-    disk.reboot()
+    disk.lose_power()
     driver.open()
 
 
@@ -404,13 +404,13 @@ def test_closing_abandons_the_segment_that_is_being_made():
     spares.close()
     disk.gate.set()
     maker.join()
-    assert len([call for call in disk.calls if call.startswith("fdatasync")]) == 1
+    assert disk.calls.count("sync") == 1
     assert disk.listdir(FOLDER) == []
 
 
 def test_a_writer_that_waited_in_vain_makes_a_segment_itself():
     disk = Gated()
-    disk.fail("fdatasync")
+    disk.fail("sync")
     taken = taken_while_one_is_made(disk)
     assert len([call for call in disk.calls if call.startswith("create")]) == 2
     assert disk.size(taken.fd) == SEGMENT_BYTES
@@ -438,7 +438,7 @@ class Unable(FakeDisk):
 
 
 def syncs(disk: FakeDisk) -> int:
-    return len([call for call in disk.calls if call.startswith("fdatasync")])
+    return disk.calls.count("sync")
 
 
 @pytest.mark.parametrize("refuses", ["open", "write"])
@@ -448,7 +448,7 @@ def test_segments_are_filled_where_all_writes_pass_the_page_cache(refuses: str):
     spares.prepare(uncached=True)
     spare = spares.take(SEGMENT_BYTES)
     assert disk.pread(spare.fd, SEGMENT_BYTES + 1, 0) == bytes(SEGMENT_BYTES)
-    assert list(disk.fds) == [spare.fd]
+    assert list(disk.open_files) == [spare.fd]
 
 
 def test_a_segment_is_synced_in_steps_unless_the_writer_waits_for_it():

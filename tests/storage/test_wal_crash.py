@@ -13,8 +13,9 @@ from hypothesis import strategies as st
 from pyraft_fast.errors import StorageError
 from pyraft_fast.storage.segments import HardState
 from tests.samples import sample
+from tests.simulator.disk import FakeDisk
+from tests.simulator.loop import PowerLoss
 
-from .fakedisk import FakeDisk, PowerLoss
 from .model import FOLDER, NID, SEGMENT_BYTES, Driver, fill, opened, read_all, record
 
 
@@ -24,12 +25,12 @@ def test_a_failed_write_is_taken_back_and_may_be_repeated():
     fill(driver, 5)
     for _ in range(20):
         index = driver.log.last + 1
-        disk.fail("pwrite", error=errno.ENOSPC)
+        disk.fail("write", error=errno.ENOSPC)
         with pytest.raises(StorageError) as raised:
             driver.wal.append(HardState(1, NID, 0), [record(index, 1, b"never" * 300)])
         assert raised.value.errno == errno.ENOSPC
         fill(driver, 1)
-        disk.reboot()
+        disk.lose_power()
         driver.open()
 
 
@@ -38,11 +39,11 @@ def test_nothing_of_a_failed_write_mixes_with_the_next(seed):
     disk = FakeDisk(seed)
     driver = opened(disk)
     fill(driver, 5)
-    disk.fail("pwrite", error=errno.ENOSPC)
+    disk.fail("write", error=errno.ENOSPC)
     with pytest.raises(StorageError):
         driver.wal.append(HardState(1, NID, 0), [record(6, 1, b"never" * 400)])
     driver.append(HardState(1, NID, 0), [record(6, 1, b"other" * 200)], 6)
-    disk.reboot()
+    disk.lose_power()
     driver.open()
 
 
@@ -52,12 +53,12 @@ def test_a_segment_whose_name_was_not_durable_is_after_the_next_start(seed):
     disk = FakeDisk(seed)
     driver = opened(disk)
     fill(driver, 5)
-    disk.fail("fsync_dir")
+    disk.fail("sync folder")
     with pytest.raises(StorageError):
         driver.append(HardState(1, NID, 0), [record(6, 1, b"z" * 9000)], 6)
     driver.open()
     fill(driver, 5)
-    disk.reboot()
+    disk.lose_power()
     driver.open()
 
 
@@ -78,7 +79,7 @@ def test_power_lost_while_a_killed_process_recovers(seed):
             driver.open()
             finished = True
         except PowerLoss:
-            disk.reboot()
+            disk.lose_power()
             driver.open()
     assert at > 3
 
@@ -87,7 +88,7 @@ def test_a_write_that_cannot_be_taken_back_ends_the_log():
     disk = FakeDisk(4)
     driver = opened(disk)
     fill(driver, 5)
-    disk.fail("pwrite", times=2)
+    disk.fail("write", times=2)
     with pytest.raises(StorageError):
         driver.wal.append(HardState(1, NID, 0), [record(6, 1)])
     with pytest.raises(StorageError, match="taken back"):
@@ -101,7 +102,7 @@ def test_a_failed_sync_is_never_tried_again():
     driver = opened(disk)
     fill(driver, 5)
     driver.append(HardState(1, NID, 0), [record(6, 1)], 6)
-    disk.fail("fdatasync")
+    disk.fail("sync")
     with pytest.raises(StorageError):
         driver.wal.sync()
     before = disk.steps
@@ -121,12 +122,12 @@ def test_what_a_failed_sync_left_in_memory_only_is_written_again(seed):
     driver = opened(disk)
     fill(driver, 5)
     driver.append(HardState(2, "b", 0), [record(6, 2, b"z" * 700)], 6)
-    disk.fail("fdatasync")
+    disk.fail("sync")
     with pytest.raises(StorageError):
         driver.wal.sync()
     found = driver.open()
     driver.synced = len(driver.history) - 1
-    disk.reboot()
+    disk.lose_power()
     assert driver.open().last == found.last
 
 
@@ -147,13 +148,13 @@ def test_a_full_disk_refuses_the_next_segment_and_recovers_when_there_is_room():
     assert driver.wal.wants_upkeep()
     disk.capacity = None
     fill(driver, 50)
-    disk.reboot()
+    disk.lose_power()
     driver.open()
 
 
 def test_short_writes_and_reads_change_nothing():
     disk = FakeDisk(7)
-    disk.short_writes = True
+    disk.short_writes, disk.short_write_unit_bytes = 0.3, 1
     driver = opened(disk)
     fill(driver, 100)
     assert len(read_all(driver.wal)) == 100
@@ -221,18 +222,18 @@ def crash_everywhere(seed: int, stride: int = 1) -> int:
             driver.open()
             scenario(driver, seed)
             pytest.fail("the crash did not come")
-        disk.reboot()
+        disk.lose_power()
         # Power may go again while the log is being recovered.
         disk.crash_at = disk.steps + disk.random.randrange(1, 12)
         try:
             driver.open()
         except PowerLoss:
-            disk.reboot()
+            disk.lose_power()
         else:
             disk.crash_at = None
         driver.open()
         fill(driver, 3, driver.log.state.term + 1)
-        disk.reboot()
+        disk.lose_power()
         driver.open()
         crashes += 1
     assert total > base
@@ -250,13 +251,13 @@ def begun_to_replace(seed: int) -> Driver:
         disk = FakeDisk(seed)
         driver = opened(disk, 4096)
         fill(driver, 9)
-        disk.fail("pwrite", calls, errno.ENOSPC)
+        disk.fail("write", calls, errno.ENOSPC)
         with pytest.raises(StorageError):
             driver.wal.append(HardState(2, "", 7), [record(8, 2, b"q" * 3500)])
         if len(driver.wal._files) == 2:
             break
     assert driver.wal._files[-1].head.first_index == 8
-    disk.reboot()
+    disk.lose_power()
     found = driver.open()
     assert (found.last, len(driver.wal._files)) == (9, 2)
     return driver
@@ -282,7 +283,7 @@ def test_older_segments_may_go_after_a_replacement_was_lost(seed: int, count: in
         driver.append(state, [record(following, 2, b"z" * 5000)], following)
         driver.compact(11)
         driver.wal.delete_old()
-    disk.reboot()
+    disk.lose_power()
     found = driver.open()
     assert found.last >= 9 + 2 * count
     assert found.last_term == (2 if found.last > 9 else 1)
@@ -302,7 +303,7 @@ def test_power_lost_somewhere_in_any_life(seed, at):
         driver.open()
         scenario(driver, seed)
     except PowerLoss:
-        disk.reboot()
+        disk.lose_power()
     else:
         disk.crash_at = None
     driver.open()
@@ -312,7 +313,7 @@ def test_power_lost_somewhere_in_any_life(seed, at):
 
 
 @pytest.mark.parametrize(
-    "operation", ["create", "pwrite", "fdatasync", "rename", "fsync_dir", "unlink"]
+    "operation", ["create", "write", "sync", "rename", "sync folder", "unlink"]
 )
 @pytest.mark.parametrize("calls", range(1, 12))
 def test_any_operation_may_fail(operation, calls):
@@ -324,7 +325,7 @@ def test_any_operation_may_fail(operation, calls):
         scenario(driver, calls + 40)
     except StorageError:
         driver.wal.close() if not driver.wal._dead else None
-    disk.faults = {}
-    disk.reboot()
+    disk.failures.clear()
+    disk.lose_power()
     driver.open()
     fill(driver, 3, driver.log.state.term + 1)
