@@ -6,7 +6,7 @@ import asyncio
 import errno
 from collections.abc import Callable
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
 
@@ -14,16 +14,10 @@ from pyraft_fast.consensus import room
 from pyraft_fast.consensus.room import Room
 from pyraft_fast.errors import StorageError, TryAgain
 from pyraft_fast.limits import MIB
+from tests.simulator.loop import JOB_SECONDS, HandLoop
 
 FOLDER = "/d"
 FULL = StorageError("cannot make a file", errno.ENOSPC)
-
-
-class Still:
-    """A loop in which nothing happens."""
-
-    def get_debug(self) -> bool:
-        return False
 
 
 class World:
@@ -35,8 +29,8 @@ class World:
         self.asked = self.dropped = self.handed_over = 0
         self.lines: list[str] = []
         self.last = 100
-        self.now = 1000.0
-        monkeypatch.setattr(asyncio, "get_running_loop", lambda: self)
+        self.loop = HandLoop()
+        monkeypatch.setattr(asyncio, "get_running_loop", lambda: self.loop)
         wal: Any = SimpleNamespace(bytes_from=lambda index: self.log * MIB, leave=self._leave)
         self.wal = wal
         wal.size_bytes, wal.last = log * MIB, self.last
@@ -60,16 +54,20 @@ class World:
         self.handed_over += 1
         raise TryAgain("nobody else could lead")
 
-    # The disk and the clock
+    def check(self) -> None:
+        self.keeper.check()
+        self._measure()
 
-    def time(self) -> float:
-        return self.now
+    def full(self) -> StorageError | None:
+        ending = self.keeper.full(FULL)
+        self._measure()
+        return ending
 
-    def run_in_executor(self, _: None, measure: Callable[..., object], *facts: object) -> Any:
-        """Run the job at once."""
-        done = asyncio.Future(loop=cast(asyncio.AbstractEventLoop, Still()))
-        done.set_result(measure(*facts))
-        return SimpleNamespace(add_done_callback=lambda told: told(done))
+    def _measure(self) -> None:
+        self.loop.pass_time(JOB_SECONDS)
+        self.loop.turn()
+
+    # The disk
 
     def room(self, folder: str) -> int:
         assert folder == FOLDER
@@ -112,53 +110,53 @@ def test_a_snapshot_is_asked_for_before_there_is_no_room_for_it(
     make: Make, free: int, log: int, newest: int, asked: int
 ) -> None:
     world = make(free, log, newest)
-    world.keeper.check()
+    world.check()
     assert (world.asked, len(world.lines)) == (asked, asked)
-    world.keeper.check()
+    world.check()
     assert len(world.lines) == asked, "once in a while"
 
 
 def test_little_room_means_short_tails_and_one_snapshot(make: Make) -> None:
     world = make(100_000, 900, 100)
-    world.keeper.check()
+    world.check()
     assert (world.keeper.tail_bytes, world.keeper.tail_bytes_max) == (64 * MIB, 1024 * MIB)
     assert (world.keeper.snapshots_kept, world.dropped) == (2, 0)
     world.free, world.wal.size_bytes = 100, 100 * MIB
     world.wal.last += 1
-    world.keeper.check()
+    world.check()
     assert (world.keeper.tail_bytes, world.keeper.tail_bytes_max) == (25 * MIB, 50 * MIB)
     assert (world.keeper.snapshots_kept, world.dropped) == (1, 1)
 
 
 def test_the_log_leaves_what_the_next_snapshot_needs(make: Make) -> None:
     world = make(300, 100, 40)
-    world.keeper.check()
+    world.check()
     assert world.left == (40, 51), "as much as the newest, and as the log from there on"
     world.free = 120
     world.wal.last += 1
-    world.keeper.check()
+    world.check()
     assert world.left == (120, 0), "all, until it has been tried"
-    world.now += room.TRY_SECONDS
-    world.keeper.check()
+    world.loop.now += room.TRY_SECONDS
+    world.check()
     assert world.left == (0, 0)
     world.written = 30
-    world.keeper.check()
+    world.check()
     assert world.left == (110, 0)
 
 
 def test_a_log_without_room_waits_while_a_snapshot_is_written_and_not_for_ever(make: Make) -> None:
     world = make(1, 200, 1)
     for _ in range(3):
-        assert world.keeper.full(FULL) is None
+        assert world.full() is None
     assert (world.handed_over, world.asked) == (1, 3)
-    world.now += room.WAIT_SECONDS
+    world.loop.now += room.WAIT_SECONDS
     world.written = 1
-    assert world.keeper.full(FULL) is None, "it is being written"
+    assert world.full() is None, "it is being written"
     world.written = 0
     world.wal.last += 1
-    assert world.keeper.full(FULL) is None, "the log has got further"
-    world.now += room.WAIT_SECONDS
-    ending = world.keeper.full(FULL)
+    assert world.full() is None, "the log has got further"
+    world.loop.now += room.WAIT_SECONDS
+    ending = world.full()
     assert isinstance(ending, StorageError)
     assert "1 MB are free in /d" in str(ending)
     assert "Make room, or give the folder a larger disk, and start the node again" in str(ending)

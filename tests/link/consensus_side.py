@@ -33,7 +33,8 @@ from pyraft_fast.core.membership import Membership
 from pyraft_fast.core.work import ReadState, SoftState, Work
 from pyraft_fast.limits import PEER_FRAME_BYTES_MAX
 from pyraft_fast.link.ring import Reader, clear, make_bell, wake
-from tests.link.played import OWN, RING_SIZES, SLOT_SIZES, Cluster, Committed, Files, Loop, idle
+from tests.link.played import OWN, RING_SIZES, SLOT_SIZES, Cluster, Committed, Files, idle
+from tests.simulator.loop import HandLoop
 
 ME, PEER = "1", "2"
 MEMBERS = Membership(7)
@@ -318,7 +319,7 @@ class Process:
         self.files = files
         self.kept = kept
         self.start = start
-        self.loop = Loop()
+        self.loop = HandLoop()
         self.is_alive = True
         self.to_serving, self.to_consensus = self._bells = [make_bell(), make_bell()]
         self.given_ring = Ring.create(dice.choice(RING_SIZES))
@@ -368,8 +369,8 @@ class Process:
         if self.dice.random() < 0.1 and self.loop.fire(self.dice):
             return True
         if self.dice.random() < 0.5:
-            return self.loop.turn() or self.loop.poll(self.dice)
-        return self.loop.poll(self.dice) or self.loop.turn()
+            return self.loop.step() or self.loop.poll(self.dice)
+        return self.loop.poll(self.dice) or self.loop.step()
 
     def _bell(self) -> None:
         clear(self.to_consensus)

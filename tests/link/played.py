@@ -1,16 +1,13 @@
-"""Seeded fakes for the operating system and the rest of the cluster.
+"""Seeded fakes for the rest of the cluster and the node's files.
 
-`Loop` runs callbacks, timers and descriptors one at a time, when the test says so. `Cluster` is the
-committed history, which a node learns bit by bit. `Files` are the snapshots on its disk.
+`Cluster` is the committed history, which a node learns bit by bit. `Files` are the snapshots on its
+disk.
 """
 
 from __future__ import annotations
 
-import select
 from collections import deque
-from collections.abc import Callable
 from random import Random
-from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 from pyraft_fast import _entry
@@ -23,64 +20,6 @@ OTHER = 5  # that of another node, whose clients also write
 
 def idle(*_: Any, **__: Any) -> None:
     """Do nothing. Stands in for whatever these tests do not cover."""
-
-
-class Loop:
-    """The part of an event loop that these tests use. Nothing runs by itself."""
-
-    def __init__(self) -> None:
-        self.soon: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
-        self.timers: list[SimpleNamespace] = []
-        self.readers: dict[int, Callable[[], None]] = {}
-        self.writers: dict[int, Callable[[], None]] = {}
-
-    def time(self) -> float:
-        return 0.0
-
-    def call_soon(self, function: Callable[..., object], *arguments: Any) -> None:
-        self.soon.append((function, arguments))
-
-    def call_later(self, _: float, function: Callable[..., object], *arguments: Any) -> Any:
-        timer = SimpleNamespace(function=function, arguments=arguments)
-        timer.cancel = lambda: self.timers.remove(timer) if timer in self.timers else None
-        self.timers.append(timer)
-        return timer
-
-    def add_reader(self, fd: int, function: Callable[[], None]) -> None:
-        self.readers[fd] = function
-
-    def remove_reader(self, fd: int) -> None:
-        self.readers.pop(fd, None)
-
-    def add_writer(self, fd: int, function: Callable[[], None]) -> None:
-        self.writers[fd] = function
-
-    def remove_writer(self, fd: int) -> None:
-        self.writers.pop(fd, None)
-
-    def turn(self) -> bool:
-        """Run the oldest callback. Return False if there is none."""
-        if not self.soon:
-            return False
-        function, arguments = self.soon.popleft()
-        function(*arguments)
-        return True
-
-    def fire(self, dice: Random) -> bool:
-        """Fire a random timer. Return False if there is none."""
-        if not self.timers:
-            return False
-        timer = self.timers.pop(dice.randrange(len(self.timers)))
-        timer.function(*timer.arguments)
-        return True
-
-    def poll(self, dice: Random) -> bool:
-        """Serve one ready descriptor. Return False if there is none."""
-        ready, free, _ = select.select(list(self.readers), list(self.writers), [], 0)
-        calls = [self.readers[fd] for fd in ready] + [self.writers[fd] for fd in free]
-        if calls:
-            dice.choice(calls)()
-        return bool(calls)
 
 
 class Committed(NamedTuple):

@@ -19,7 +19,8 @@ from pyraft_fast.serving.replica import shard as shard_module
 from pyraft_fast.serving.replica.roles import NO_ROLE
 from pyraft_fast.serving.replica.shard import Shard
 from pyraft_fast.serving.soon import Soon
-from tests.link.played import OTHER, OWN, Cluster, Files, Loop, Session, idle
+from tests.link.played import OTHER, OWN, Cluster, Files, Session, idle
+from tests.simulator.loop import HandLoop
 
 PENDING_MAX = 12
 
@@ -221,8 +222,7 @@ class Server(Shard):
                 ),
             ),
         )  # fmt: skip
-        loop: Any = Loop()
-        self.played: Loop = loop
+        loop = self.played = HandLoop()
         self.loop = loop
         self.dice = dice
         self.files = files
@@ -283,8 +283,8 @@ class Server(Shard):
         shard_module.SLICE_SECONDS = self.dice.choice((-1.0, -1.0, 10.0))  # type: ignore[misc]
         shard_module.TAKE_BYTES = self.dice.choice((1, 200, 5000))  # type: ignore[misc]
         if self.dice.random() < 0.5:
-            return self.played.turn() or self.played.poll(self.dice)
-        return self.played.poll(self.dice) or self.played.turn()
+            return self.played.step() or self.played.poll(self.dice)
+        return self.played.poll(self.dice) or self.played.step()
 
     def ask(self) -> None:  # type: ignore[override]
         """Ask for a read index."""

@@ -1,19 +1,14 @@
-"""A serving loop whose turns, clock and snapshot children are driven by hand.
+"""Snapshot children and time slices for a serving process on a `HandLoop`.
 
-Nothing happens by itself. A test decides when the loop runs a turn, how far its clock advances and
-when a forked child finishes its file, so one seed determines the order of all events.
+Nothing happens by itself. A test decides when a forked child finishes its file and when a slice
+ends, so one seed determines the order of all events.
 """
 
 from __future__ import annotations
 
-import contextlib
-import heapq
 import itertools
 import os
-import select
 import signal
-from asyncio.selector_events import _SelectorSocketTransport
-from collections import deque
 from collections.abc import Callable, Iterable
 from random import Random
 from types import SimpleNamespace
@@ -26,115 +21,7 @@ from pyraft_fast.serving.snapshots import snapshot
 from pyraft_fast.storage.disk import OS_DISK
 from pyraft_fast.storage.snapshot import Meta, write_snapshot
 
-TURN_SECONDS = 0.05  # the longest gap between turns while time passes
 PIDS = itertools.count(1 << 30)  # for fake children; above any real pid
-
-
-class Handle:
-    """A scheduled callback, in place of asyncio's Handle."""
-
-    def __init__(self, function: Callable[..., Any], arguments: tuple[Any, ...]) -> None:
-        self.function = function
-        self.arguments = arguments
-        self.is_cancelled = False
-
-    def cancel(self) -> None:
-        self.is_cancelled = True
-
-    def run(self) -> None:
-        if not self.is_cancelled:
-            self.function(*self.arguments)
-
-
-class HandLoop:
-    """Stands in for a `Service`'s asyncio loop. An exception in a callback fails the test."""
-
-    def __init__(self) -> None:
-        self.now = 1000.0
-        self.ready: deque[Handle] = deque()
-        self.timers: list[tuple[float, int, Handle]] = []
-        self.readers: dict[int, Callable[..., Any]] = {}
-        self._count = itertools.count()
-        self.writers: dict[int, Callable[..., Any]] = {}
-        self._transports: dict[int, Any] = {}
-
-    def time(self) -> float:
-        return self.now
-
-    def call_soon(self, function: Callable[..., Any], *arguments: Any) -> Handle:
-        handle = Handle(function, arguments)
-        self.ready.append(handle)
-        return handle
-
-    call_soon_threadsafe = call_soon
-
-    def call_later(self, delay: float, function: Callable[..., Any], *arguments: Any) -> Handle:
-        handle = Handle(function, arguments)
-        heapq.heappush(self.timers, (self.now + delay, next(self._count), handle))
-        return handle
-
-    def add_reader(self, fd: int, function: Callable[..., Any]) -> None:
-        self.readers[fd] = function
-
-    def remove_reader(self, fd: int) -> bool:
-        return self.readers.pop(fd, None) is not None
-
-    # Connections get asyncio's own transport, which needs these methods of its loop.
-
-    _add_reader, _remove_reader = add_reader, remove_reader
-
-    def _add_writer(self, fd: int, function: Callable[..., Any]) -> None:
-        self.writers[fd] = function
-
-    def _remove_writer(self, fd: int) -> None:
-        self.writers.pop(fd, None)
-
-    def get_debug(self) -> bool:
-        return False
-
-    async def connect_accepted_socket(self, make: Callable[[], Any], sock: Any) -> tuple[Any, Any]:
-        sock.setblocking(False)
-        protocol = make()
-        return _SelectorSocketTransport(self, sock, protocol), protocol
-
-    def create_task(self, coroutine: Any) -> None:
-        """Run a coroutine that never suspends."""
-        with contextlib.suppress(StopIteration):
-            coroutine.send(None)
-
-    def run_in_executor(self, _: object, function: Callable[..., Any], *arguments: Any) -> None:
-        self.call_later(0.001, function, *arguments)
-
-    def call_exception_handler(self, context: dict[str, Any]) -> None:
-        raise context.get("exception") or AssertionError(context["message"])
-
-    # Called by tests
-
-    def turn(self) -> bool:
-        """Run one turn: I/O callbacks, due timers, then the callbacks that were ready by then."""
-        found = False
-        for callbacks, event in ((self.readers, select.POLLIN), (self.writers, select.POLLOUT)):
-            poll = select.poll()
-            for fd in callbacks:
-                poll.register(fd, event)
-            for fd, _ in poll.poll(0):
-                found = True
-                if fd in callbacks:
-                    callbacks[fd]()
-        while self.timers and self.timers[0][0] <= self.now:
-            self.ready.append(heapq.heappop(self.timers)[2])
-        count = len(self.ready)
-        for _ in range(count):
-            self.ready.popleft().run()
-        return found or count > 0
-
-    def pass_time(self, seconds: float) -> None:
-        """Advance the clock, with a turn for each due timer and at least every TURN_SECONDS."""
-        until = self.now + seconds
-        while self.now < until:
-            due = self.timers[0][0] if self.timers else until
-            self.now = max(self.now, min(due, until, self.now + TURN_SECONDS))
-            self.turn()
 
 
 class Child:

@@ -23,10 +23,11 @@ from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.process.service import Service
 from pyraft_fast.serving.process.system import ServingSystem
 from pyraft_fast.serving.replica.consensus_link import Request
-from tests.serving.by_hand import TURN_SECONDS, Children, HandLoop, small_slices
+from tests.serving.by_hand import Children, small_slices
 from tests.serving.fake import FakeNode
 from tests.serving.interleaving_client import UNANSWERED, Client, Op
 from tests.serving.late_consensus import MEMBERS, LateConsensus, LateLog
+from tests.simulator.loop import TURN_SECONDS, HandLoop
 
 CODES = {"UNCERTAIN", "CLUSTERDOWN", "TRYAGAIN", "LOADING"}
 ACK_SLACK_SECONDS = 0.2  # on top of the longest wait, for the gap between two turns
@@ -57,9 +58,8 @@ class Scene:
         digests = dice.choice(["off", "sampled"])
         self.node = FakeNode(folder, self.log, log_max=log_max, digests=digests)
         self.callbacks = Callbacks(self.node)
-        loop: Any = self.loop
         self.service = Service(
-            self.node, self.node.engine.settings, self.callbacks, loop,
+            self.node, self.node.engine.settings, self.callbacks, self.loop,
             lambda loop, events: LateConsensus(self.log, loop, events), system,
         )  # fmt: skip
         self.node.engine._service = self.service

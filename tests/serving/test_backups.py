@@ -10,35 +10,14 @@ from pyraft_fast.errors import CommandError, StorageError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.limits import BACKUPS_MAX, SNAPSHOT_CHUNK_BYTES
 from pyraft_fast.serving.snapshots.backups import IDLE_SECONDS, Backups
-
-
-class Clock:
-    """A loop whose clock is advanced by hand."""
-
-    def __init__(self) -> None:
-        self.now = 0.0
-        self.later: list[tuple[float, Any, tuple[Any, ...]]] = []
-
-    def time(self) -> float:
-        return self.now
-
-    def call_later(self, seconds: float, call: Any, *args: Any) -> None:
-        self.later.append((self.now + seconds, call, args))
-
-    def pass_by(self, seconds: float) -> None:
-        self.now += seconds
-        due = [item for item in self.later if item[0] <= self.now]
-        self.later = [item for item in self.later if item[0] > self.now]
-        for _, call, args in due:
-            call(*args)
+from tests.simulator.loop import HandLoop
 
 
 class World:
     def __init__(self) -> None:
-        self.clock = Clock()
+        self.loop = HandLoop()
         self.wanted: list[Future] = []
-        loop: Any = self.clock
-        self.backups = Backups(loop, lambda future, _: self.wanted.append(future))
+        self.backups = Backups(self.loop, lambda future, _: self.wanted.append(future))
 
     def begin(self) -> Any:
         answer = Future(("raft.backup",))
@@ -65,7 +44,7 @@ def test_a_backup_is_read_though_its_file_is_gone(tmp_path: Path) -> None:
     total = SNAPSHOT_CHUNK_BYTES + 3
     assert world.read(name, 0) == [total, bytes(SNAPSHOT_CHUNK_BYTES)]
     for _ in range(3):  # a slow but active client keeps its backup
-        world.clock.pass_by(IDLE_SECONDS - 1)
+        world.loop.pass_time(IDLE_SECONDS - 1)
         assert world.read(name, SNAPSHOT_CHUNK_BYTES) == [total, b"end"]
     assert world.read(name, total) == [total, b""]
     assert isinstance(world.read(name, 0), CommandError)
@@ -79,7 +58,7 @@ def test_who_does_not_come_back_leaves_nothing_open(tmp_path: Path) -> None:
     assert isinstance(world.begin(), TryAgain)
     world.wanted[0].set(str(path))
     assert open_files() == before + 1
-    world.clock.pass_by(IDLE_SECONDS)
+    world.loop.pass_time(IDLE_SECONDS)
     assert open_files() == before
     world.wanted[1].set(str(path))  # finished after its client has left
     assert open_files() == before

@@ -16,6 +16,7 @@ from pyraft_fast.serving.replica.clocks import (
     Clocks,
     majority_shift,
 )
+from tests.simulator.loop import HandLoop
 
 HOUR = 3_600_000
 
@@ -54,11 +55,10 @@ class Leader:
         self.clock: list[tuple[bool, int]] = []
         self.shifts: list[int] = []
         self.warned: list[str] = []
-        self.now = 100.0
+        self.loop = HandLoop()
         self.status = {
             "clock_ms": 50, "steady_ms": 20, "clock_shift_ms": 0, "clock_is_sure": True, **status
         }  # fmt: skip
-        loop: Any = SimpleNamespace(time=lambda: self.now, call_later=lambda *call: None)
         host: Any = SimpleNamespace(store=self.store, log_warn=self.warned.append)
         owner: Any = SimpleNamespace(
             ask_status=lambda tell: tell(self.status),
@@ -66,7 +66,7 @@ class Leader:
             versions=SimpleNamespace(propose_shift=self.shifts.append, shifts=lambda: self.others),
             update_serving=lambda: None,
         )
-        self.clocks = Clocks(host, loop, owner)
+        self.clocks = Clocks(host, self.loop, owner)
         self.clocks.voters = len(others) + 1
         self.clocks.role_changed(True, True)
 
@@ -97,7 +97,7 @@ def test_without_a_majority_it_waits_a_moment_and_serves_then() -> None:
     leader = Leader({"2": HOUR}, clock_is_sure=False)
     leader.clocks.voters = 3
     assert not leader.clocks.is_settled and not leader.clock
-    leader.now += WAIT_SECONDS + 1
+    leader.loop.now += WAIT_SECONDS + 1
     leader.clocks.update_status(leader.status)
     assert leader.clocks.is_settled and leader.clock == [(False, 0)]
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -13,27 +12,9 @@ from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import Proposer
 from pyraft_fast.serving.replica.rounds import ReadGroup
 from pyraft_fast.serving.replica.row import Row
+from tests.simulator.loop import HandLoop
 
 SOONER = (1 - propose.LEADERLESS_SHARE) * propose.ANSWER_SECONDS  # the timeout without a leader
-
-
-class HandLoop:
-    """A loop that runs its pending callbacks when a test asks for a turn."""
-
-    def __init__(self) -> None:
-        self.due: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
-        self.now = 1.0
-
-    def time(self) -> float:
-        return self.now
-
-    def call_soon(self, function: Callable[..., None], *arguments: Any) -> None:
-        self.due.append((function, arguments))
-
-    def turn(self) -> None:
-        due, self.due = self.due, []
-        for function, arguments in due:
-            function(*arguments)
 
 
 class Pipe:
@@ -66,8 +47,7 @@ class Bench:
     def __init__(self) -> None:
         self.loop = HandLoop()
         self.pipe = Pipe()
-        loop: Any = self.loop
-        self.proposer = Proposer(loop, [], lambda: None, lambda: None)
+        self.proposer = Proposer(self.loop, [], lambda: None, lambda: None)
         self.proposer.new_session(1, self.pipe)
         self.proposer.set_serving(True)
         self.loop.turn()
@@ -110,7 +90,7 @@ def test_a_batch_that_does_not_grow_waits_no_longer_than_a_few_turns() -> None:
         assert bench.pipe.counts == []
     bench.loop.turn()
     assert bench.pipe.counts == [2]
-    assert bench.loop.due == []
+    assert not bench.loop.ready
 
 
 def test_a_batch_does_not_grow_for_long() -> None:
@@ -139,7 +119,7 @@ def test_without_a_leader_nobody_asks_the_pipe() -> None:
     bench.pipe.behind = True
     bench.write(2)
     bench.loop.turn()
-    assert (bench.pipe.counts, bench.loop.due) == ([], [])
+    assert (bench.pipe.counts, [*bench.loop.ready]) == ([], [])
 
 
 def test_commands_join_the_batch_that_nobody_has_taken() -> None:
@@ -147,7 +127,7 @@ def test_commands_join_the_batch_that_nobody_has_taken() -> None:
     bench.pipe.grows = True
     for count in (2, 3, 1):
         bench.turn(count)
-    assert (bench.pipe.counts, bench.pipe.numbers, bench.loop.due) == ([6], [1], [])
+    assert (bench.pipe.counts, bench.pipe.numbers, [*bench.loop.ready]) == ([6], [1], [])
     bench.pipe.grows = False
     bench.turn(4)
     bench.turn(1)

@@ -8,13 +8,14 @@ from typing import Any
 from pyraft_fast.serving.upgrades.programs import lacking
 from pyraft_fast.serving.upgrades.standstill import Standstill
 from pyraft_fast.worker.data.agreement import Meaning
+from tests.simulator.loop import HandLoop
 
 
 class Scene:
     """A standstill, with a clock that is advanced by hand."""
 
     def __init__(self, has_others: bool) -> None:
-        self.now = 100.0
+        self.loop = HandLoop()
         self.said: list[str] = []
         self.done: list[Any] = []
         self.versions: Any = SimpleNamespace(
@@ -23,37 +24,26 @@ class Scene:
         host: Any = SimpleNamespace(
             log_warn=self.said.append, log_error=self.said.append, store=SimpleNamespace(level=2)
         )
-        loop: Any = SimpleNamespace(time=lambda: self.now, call_later=self.later)
         owner: Any = SimpleNamespace(
             go_on=lambda: self.done.append("on"),
             fetch=self.done.append,
             fail=lambda text, _: self.said.append(text),
         )
-        self.standstill = Standstill(host, loop, self.versions, owner)
+        self.standstill = Standstill(host, self.loop, self.versions, owner)
         self.standstill.begin(lacking(50, "price", self.versions.foreign["price"]))
-
-    def later(self, seconds: float, call: Any) -> Any:
-        self.next = call
-        return SimpleNamespace(cancel=lambda: None)
-
-    def wait(self, seconds: float) -> None:
-        until = self.now + seconds
-        while self.now < until and self.standstill:
-            self.now += 0.05
-            self.next()
 
 
 def test_it_goes_on_when_the_program_has_the_handler() -> None:
     scene = Scene(has_others=True)
-    scene.wait(0.2)
+    scene.loop.pass_time(0.2)
     scene.versions.foreign.clear()
-    scene.wait(0.1)
+    scene.loop.pass_time(0.1)
     assert (scene.done, scene.said) == (["on"], [])
 
 
 def test_alone_it_stops_and_says_what_to_do() -> None:
     scene = Scene(has_others=False)
-    scene.wait(10)
+    scene.loop.pass_time(10)
     assert scene.done == []
     (text,) = scene.said
     assert "entry 50 of the log needs handler 'price'" in text
@@ -62,7 +52,7 @@ def test_alone_it_stops_and_says_what_to_do() -> None:
 
 def test_it_asks_others_again_and_says_once_that_none_helps() -> None:
     scene = Scene(has_others=True)
-    scene.wait(60)
+    scene.loop.pass_time(60)
     assert set(scene.done) == {50}
     assert 10 <= len(scene.done) <= 12
     asking, helpless = scene.said

@@ -3,13 +3,18 @@
 Each process sees an asyncio loop (`ProcessLoop`) with its own clock. Callbacks run one at a time,
 in an order that depends only on the seed. While a process is paused (by SIGSTOP or a slow handler),
 its callbacks wait, and they run in order when it resumes. A dead process runs nothing.
+
+A test of a single part drives one such loop itself (`HandLoop`).
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import heapq
+import select
 from asyncio.events import _set_running_loop
+from asyncio.selector_events import _SelectorSocketTransport
 from collections import deque
 from collections.abc import Callable, Coroutine
 from random import Random
@@ -17,6 +22,8 @@ from typing import Any
 
 START_SECONDS = 1000.0  # where every monotonic clock starts
 LOOK_SECONDS = 0.02
+TURN_SECONDS = 0.05  # the longest gap between turns while a `HandLoop` lets time pass
+JOB_SECONDS = 0.001  # that a thread's job takes there
 HASH_MASK = (1 << 60) - 1
 EPOCH_MS = 1_700_000_000_000  # where every wall clock starts
 
@@ -380,3 +387,135 @@ class ProcessLoop(asyncio.AbstractEventLoop):
 
     def is_closed(self) -> bool:
         return False
+
+
+class HandLoop(ProcessLoop):
+    """The loop of a process that is alone in its world. It runs only when the test says so.
+
+    Its descriptors are real, and an exception in a callback reaches the test.
+    """
+
+    def __init__(self) -> None:
+        self._world = World(0)
+        self._world.now = START_SECONDS
+        super().__init__(self._world.harness)
+        self.ready = self._world.ready
+        self.writers: dict[int, Callable[[], None]] = {}
+        self._transports: dict[int, Any] = {}
+
+    @property
+    def now(self) -> float:
+        """The clock. Setting it runs nothing."""
+        return self._world.now
+
+    @now.setter
+    def now(self, seconds: float) -> None:
+        self._world.now = seconds
+
+    def time(self) -> float:
+        return self._world.now
+
+    def call_at(
+        self, when: float, callback: Callable[..., Any], *args: Any, context: Any = None
+    ) -> Handle:
+        return self.process.at(when, callback, *args)
+
+    def create_task(self, coro: Any, **_: Any) -> Any:
+        """Run a coroutine that never suspends."""
+        with contextlib.suppress(StopIteration):
+            coro.send(None)
+
+    def run_in_executor(
+        self, executor: Any, func: Callable[..., Any], *args: Any
+    ) -> asyncio.Future[Any]:
+        future = self.create_future()
+        self.call_later(JOB_SECONDS, lambda: future.set_result(func(*args)))
+        return future
+
+    def add_writer(self, fd: int, callback: Callable[..., Any], *args: Any) -> None:
+        self.writers[fd] = callback
+
+    def remove_writer(self, fd: int) -> bool:
+        return self.writers.pop(fd, None) is not None
+
+    def call_exception_handler(self, context: dict[str, Any]) -> None:
+        raise context.get("exception") or AssertionError(context["message"])
+
+    # Connections get asyncio's own transport, which calls these private names.
+
+    _add_reader, _remove_reader = ProcessLoop.add_reader, ProcessLoop.remove_reader
+    _add_writer, _remove_writer = add_writer, remove_writer
+
+    async def connect_accepted_socket(self, factory: Any, sock: Any, **_: Any) -> Any:
+        sock.setblocking(False)
+        protocol = factory()
+        return _SelectorSocketTransport(self, sock, protocol), protocol
+
+    # Running as asyncio does
+
+    def timers(self) -> list[Handle]:
+        """The timers that are still to fire, the earliest first."""
+        return [handle for _, _, handle in sorted(self._world.heap) if not handle.cancelled()]
+
+    def turn(self) -> bool:
+        """Run I/O callbacks, then the callbacks and timers due by then. False if there are none."""
+        found = False
+        for callbacks in (self.readers, self.writers):
+            for fd in self._ready_fds(callbacks):
+                found = True
+                if fd in callbacks:
+                    callbacks[fd]()
+        heap = self._world.heap
+        while heap and heap[0][0] <= self.now:
+            self.ready.append(heapq.heappop(heap)[2])
+        count = len(self.ready)
+        for _ in range(count):
+            self.step()
+        return found or count > 0
+
+    def pass_time(self, seconds: float) -> None:
+        """Advance the clock, with a turn for each due timer and at least every TURN_SECONDS."""
+        until, heap = self.now + seconds, self._world.heap
+        while self.now < until:
+            due = heap[0][0] if heap else until
+            self.now = max(self.now, min(due, until, self.now + TURN_SECONDS))
+            self.turn()
+
+    # Running one callback, in an order that the test chooses. Each returns False if there is none.
+
+    def step(self) -> bool:
+        """Run the oldest callback that is ready."""
+        if not self.ready:
+            return False
+        handle = self.ready.popleft()
+        if handle.function is not None:
+            handle.function(*handle.arguments)
+        return True
+
+    def fire(self, rng: Random) -> bool:
+        """Run any timer, whenever it is due. The clock stands still."""
+        timers = self.timers()
+        if not timers:
+            return False
+        handle = rng.choice(timers)
+        function, arguments = handle.function, handle.arguments
+        handle.cancel()
+        self._world.heap = sorted(item for item in self._world.heap if not item[2].cancelled())
+        function(*arguments)
+        return True
+
+    def poll(self, rng: Random) -> bool:
+        """Serve any descriptor that is ready."""
+        tables = (self.readers, self.writers)
+        calls = [callbacks[fd] for callbacks in tables for fd in self._ready_fds(callbacks)]
+        if calls:
+            rng.choice(calls)()
+        return bool(calls)
+
+    def _ready_fds(self, callbacks: dict[int, Any]) -> list[int]:
+        poll = select.poll()
+        for fd in callbacks:
+            poll.register(fd, select.POLLIN if callbacks is self.readers else select.POLLOUT)
+        events = poll.poll(0)
+        assert not any(event & select.POLLNVAL for _, event in events), "a closed fd is watched"
+        return [fd for fd, _ in events]
