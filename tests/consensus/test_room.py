@@ -151,9 +151,11 @@ def test_a_log_without_room_waits_while_a_snapshot_is_written_and_not_for_ever(m
     assert (world.handed_over, world.asked) == (1, 3)
     world.loop.now += room.WAIT_SECONDS
     world.written = 1
+    world.check()  # the driver does this every second
     assert world.full() is None, "it is being written"
     world.written = 0
     world.wal.last += 1
+    world.check()
     assert world.full() is None, "the log has got further"
     world.loop.now += room.WAIT_SECONDS
     ending = world.full()

@@ -151,7 +151,7 @@ class Chief(Driver):
 
     def __init__(self, process: Process, log: Log, snapshot: SnapshotFile | None) -> None:
         quiet: Any = SimpleNamespace(
-            show=idle, turn=idle, submit=idle, is_gathering=False, want=idle, log=idle,
+            asked=idle, show=idle, turn=idle, submit=idle, is_gathering=False, want=idle, log=idle,
             link_up=idle, indexes=list, callers=dict,
             now=lambda: 0, serve=idle, arrived=idle, is_asleep=False,
             compact=idle, snapshots_kept=2, tail_bytes=0, tail_bytes_max=0,
