@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -20,11 +21,16 @@ from tests.simulator.listeners import Listeners
 from tests.simulator.nemesis import FAULTS
 from tests.simulator.queues import Queues
 from tests.simulator.run import KINDS, Simulation
+from tests.simulator.shape import Shape
 from tests.simulator.system import SimPen
 from tests.simulator.watchers import Watchers
 
 ROOT = Path(__file__).resolve().parents[2]
 SEEDS = 200 if IS_LONG else 15
+CRASHES = {
+    *map(" ".join, product(("power loss", "kill"), PHASES, ("write", "sync"))),
+    *(f"power loss {phase} rename" for phase in PHASES),
+}
 FINGERPRINT = """
 import hashlib
 from tests.simulator import Options, simulate
@@ -42,21 +48,43 @@ def command(*arguments: str, hash_seed: str = "0") -> subprocess.CompletedProces
 
 
 @pytest.mark.timeout(600)
-def test_seeds_are_clean_and_bring_every_kind_of_fault() -> None:
+def test_seeds_are_clean() -> None:
     found = command("-m", "tests.simulator", "--seeds", str(SEEDS), "--jobs", "2")
     assert found.returncode == 0, found.stderr
-    lines = found.stdout.splitlines()
-    assert any(line.startswith(f"{SEEDS} seeds, ") for line in lines)
-    if not IS_LONG:
-        return  # these seeds do not cover everything
-    counts = {line[12:]: int(line[:10]) for line in lines if line[:10].strip().isdigit()}
-    missing = set(FAULTS) - set(counts)
-    assert not missing
-    for phase in PHASES:
-        for operation in ("write", "sync"):
-            assert f"power loss {phase} {operation}" in counts
-            assert f"kill {phase} {operation}" in counts
-        assert f"power loss {phase} rename" in counts
+    assert any(line.startswith(f"{SEEDS} seeds, ") for line in found.stdout.splitlines())
+    if IS_LONG:  # that many seeds must also draw every kind of fault
+        counted = {line[12:] for line in found.stdout.splitlines() if line[:10].strip().isdigit()}
+        assert set(FAULTS) | CRASHES <= counted
+
+
+def faults_missed(fault: str, wanted: set[str], seeds: int) -> set[str]:
+    """Run busy clusters with only one kind of fault, until all `wanted` have been counted."""
+    for seed in range(1, seeds + 1):
+        shape = Shape(
+            weights={fault: 1}, pace=0.05, segment_bytes=4096, log_max=20, levels=("lease",)
+        )
+        simulation = Simulation(seed, Options(), shape)
+        world = simulation.world
+        with simulation.running():
+            simulation.found()
+            world.run(2.0, simulation.operator.is_settled)
+            simulation.clients.begin(shape.clients, shape.keys, shape.think)
+            simulation.nemesis.begin()
+            while wanted and world.now < 4.0:
+                world.run(world.now + 0.05)
+                wanted = wanted - simulation.faults.keys()
+        if not wanted:
+            break
+    return wanted
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_each_kind_of_fault_strikes(fault: str) -> None:
+    assert not faults_missed(fault, {fault}, seeds=10)
+
+
+def test_crashes_strike_in_each_phase_of_a_write_and_a_sync() -> None:
+    assert not faults_missed("crash point", CRASHES, seeds=50)
 
 
 def test_a_run_never_reaches_the_real_disk(monkeypatch: pytest.MonkeyPatch) -> None:
