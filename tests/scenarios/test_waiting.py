@@ -96,6 +96,13 @@ def test_an_element_that_was_taken_for_a_departed_client_is_put_back(cluster: Cl
     assert cluster.client().call("lrange", "queue", 0, -1) == ["a", "b"]
 
 
+def test_may_take_gives_back_what_a_departed_client_took(cluster: Cluster) -> None:
+    leave_while_served(cluster, ("reserve",), ("release", "12A"))
+    client = cluster.client()
+    assert client.call("get", "released") == "2"
+    assert client.call("reserve") == "12A"
+
+
 def test_may_take_serves_one_client_for_each_element(cluster: Cluster) -> None:
     client = cluster.client()
     first, second = (cluster.client(cluster.follower()).block("reserve") for _ in range(2))
