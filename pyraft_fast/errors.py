@@ -43,6 +43,10 @@ def printable(text: str) -> str:
     return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
 
 
+class NeedsServingThread(BaseException):
+    """A read in its caller's thread must run again in the serving thread. Do not catch it."""
+
+
 def own(error: ErrorT, is_value: bool = False) -> ErrorT:
     """Copy an error for one caller.
 

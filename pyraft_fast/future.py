@@ -318,6 +318,28 @@ class Future(Pending[Any]):
         return f"Future({self.cmd!r}: {shown})"
 
 
+class Answered(Future):
+    """The answer of a command that has run in its caller's thread.
+
+    With `gives_way`, awaiting it lets the event loop run other tasks first.
+    """
+
+    __slots__ = ("_gives_way",)
+
+    def __init__(self, cmd: Sequence[Any], value: Any, gives_way: bool) -> None:
+        Future.__init__(self, cmd)
+        self._gives_way = gives_way
+        if isinstance(value, RaftException):
+            self.set(value)
+        else:
+            self.value, self._done = value, True
+
+    def __await__(self) -> Generator[Any, None, Any]:
+        if self._gives_way:
+            yield  # as asyncio.sleep(0) does
+        return self.get(0)
+
+
 def in_thread(function: Callable[[], Any], name: str) -> Future:
     """Run `function` in a new thread, and return a future of its result or exception."""
     done = Future((name,))

@@ -14,7 +14,7 @@ import socket
 import ssl
 import threading
 from collections.abc import Callable
-from functools import update_wrapper
+from functools import partial, update_wrapper
 from itertools import takewhile
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
@@ -25,13 +25,14 @@ from pyraft_fast.embedding import Embedded
 from pyraft_fast.errors import ConfigError, RaftException, StartError, TryAgain, own
 from pyraft_fast.future import Future
 from pyraft_fast.log import read_later
-from pyraft_fast.machines.calls import Calls, Waiting
+from pyraft_fast.machines.calls import MachineCalls, Waiting
 from pyraft_fast.machines.commands import Machines
 from pyraft_fast.machines.feed import Position, read_position
 from pyraft_fast.machines.following import Changes, Condition, until
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.ordered import Ordered
 from pyraft_fast.peer import Peer
+from pyraft_fast.read_level import ReadLevel, parse_level
 from pyraft_fast.serving.process.engine import Engine
 from pyraft_fast.serving.process.exposed import refuse_stranger
 from pyraft_fast.serving.process.restoring import import_snapshot
@@ -47,6 +48,7 @@ from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.worker import MergedWorker, Worker
 
 REQUEST_SECONDS = 10.0  # pyraft's timeout; the engine answers much sooner
+LEVELS_KEPT = 16  # results of `reading`
 
 
 M = TypeVar("M", bound=Machine)
@@ -104,7 +106,10 @@ class RaftNode(Embedded):
             self.worker = MergedWorker(None, BaseWorker(), RedisWorker())
         self.worker_map: dict[int, Worker] = {0: self.worker}
         self.worker.init_node(self)
-        self.machines = Machines(self, settings.check_machines)
+        self.machines = Machines(
+            self, settings.check_machines, lambda: self.engine.in_direct_read()
+        )
+        self._machine_calls: dict[str | None, MachineCalls] = {}  # by read level
         self.engine = Engine(self, self.settings)
         self.machines.add(*settings.machines)
         self._feed = self.machines.feed
@@ -186,13 +191,26 @@ class RaftNode(Embedded):
 
     def __getitem__(self, machine: type[M]) -> type[M]:
         """The commands of a machine: `await node[Orders].add("a", "pen", 3)`."""
-        self.machines.find(machine)
-        return Calls(machine, self._ask)  # type: ignore[return-value]
+        return self.reading(None)[machine]
 
     @property
     def sync(self) -> Waiting:
         """Blocking calls to machines: `node.sync[Orders].add("a", "pen", 3)`."""
-        return Waiting(self._find, self._ask)
+        return self.reading(None).sync
+
+    def reading(self, level: str | None) -> MachineCalls:
+        """Calls whose reads have their own level: `await node.reading("lease")[Orders].get("a")`.
+
+        None is the node's level. Raises ConfigError for an unknown one.
+        """
+        calls = self._machine_calls.get(level)
+        if calls is None:
+            wanted = None if level is None else parse_level(level)
+            if len(self._machine_calls) >= LEVELS_KEPT:
+                self._machine_calls.clear()
+            ask = self._ask if wanted is None else partial(self._ask, level=wanted)
+            calls = self._machine_calls[level] = MachineCalls(lambda kind: self._find(kind), ask)
+        return calls
 
     def retrying(self, timeout: float = TIMEOUT_SECONDS) -> Retrying:
         """Calls that outlast a failover: `await node.retrying(5)[Orders].add("a", "pen", 3)`.
@@ -214,8 +232,11 @@ class RaftNode(Embedded):
     def _find(self, machine: type[Machine]) -> Machine:
         return self.machines.find(machine)
 
-    def _ask(self, words: list[Any]) -> Future:
-        return self.machines.pinning(self.engine.submit)(words)
+    def _ask(self, words: list[Any], level: ReadLevel | None = None) -> Future:
+        read = self.machines.reads.get(words[0])
+        if read is None:
+            return self.machines.pinning(self.engine.submit)(words)
+        return self.engine.submit_read([read[0], *words[1:]], level, read[1])
 
     def _ask_retrying(self, timeout: float, words: list[Any]) -> Future:
         return self._retrier.ask(timeout, words)

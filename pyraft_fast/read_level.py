@@ -17,7 +17,7 @@ LINEARIZABLE: Final = "linearizable"
 LEASE: Final = "lease"
 LOCAL: Final = "local"
 MAX_AGE: Final = "max-age"
-LEVELS: Final = (LINEARIZABLE, LEASE, MAX_AGE, LOCAL)
+LEVELS: Final = (LINEARIZABLE, LEASE, MAX_AGE, LOCAL)  # the strongest first
 
 
 class ReadLevel(NamedTuple):
@@ -29,6 +29,10 @@ class ReadLevel(NamedTuple):
     def __str__(self) -> str:
         """The level as one word, as the flag takes it."""
         return f"{self.name}:{self.age_ms}" if self.name == MAX_AGE else self.name
+
+    def covers(self, other: ReadLevel) -> bool:
+        """Whether this level promises at least as much as `other`."""
+        return (LEVELS.index(self.name), self.age_ms) <= (LEVELS.index(other.name), other.age_ms)
 
 
 def parse_level(text: str) -> ReadLevel:

@@ -36,6 +36,11 @@ def _monkey() -> Any:
     return monkey if monkey is not None and monkey.is_module_patched("threading") else None
 
 
+def has_greenlets() -> bool:
+    """Whether the program's threads are greenlets."""
+    return _monkey() is not None
+
+
 def check_host() -> None:
     """Raise StartError if a node cannot run in this process."""
     patcher, uwsgi = sys.modules.get("eventlet.patcher"), sys.modules.get("uwsgi")

@@ -44,8 +44,17 @@ class Calls:
 
 
 def _call(method: Method, ask: Ask) -> Callable[..., Answer[Any]]:
+    name, answer = method.name, method.answer
+    plains = [one.form.plain for one in method.parameters]
+    count = -1 if method.keywords else len(plains)
+
     def call(*args: Any, **kwargs: Any) -> Answer[Any]:
-        return Answer(ask(method.words(args, kwargs)), method.answer)
+        if kwargs or len(args) != count:
+            return Answer(ask(method.words(args, kwargs)), answer)
+        words = [name]
+        for at in range(count):
+            words.append(plains[at](args[at]))
+        return Answer(ask(words), answer)
 
     call.__name__, call.__doc__ = method.function.__name__, method.function.__doc__
     call.__signature__ = method.signature  # type: ignore[attr-defined]
@@ -67,10 +76,29 @@ class Waiting:
     def __init__(self, find: Callable[[type[Any]], object], ask: Ask) -> None:
         self._find = find  # raises if there is no such machine
         self._ask = ask
+        self._made: dict[type[Machine], Any] = {}
 
     def __getitem__(self, kind: type[M]) -> M:
         self._find(kind)
-        return _WaitingCalls(Calls(kind, self._ask))  # type: ignore[return-value]
+        if kind not in self._made:
+            self._made[kind] = _WaitingCalls(Calls(kind, self._ask))
+        return self._made[kind]  # type: ignore[no-any-return]
+
+
+class MachineCalls:
+    """A node's machines: `calls[Orders]` for coroutines, and `calls.sync[Orders]` for threads."""
+
+    def __init__(self, find: Callable[[type[Any]], object], ask: Ask) -> None:
+        self._find = find  # raises if there is no such machine
+        self._ask = ask
+        self._made: dict[type[Machine], Any] = {}
+        self.sync = Waiting(find, ask)
+
+    def __getitem__(self, kind: type[M]) -> type[M]:
+        self._find(kind)
+        if kind not in self._made:
+            self._made[kind] = Calls(kind, self._ask)
+        return self._made[kind]  # type: ignore[no-any-return]
 
 
 class _WaitingCalls:

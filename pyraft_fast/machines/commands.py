@@ -58,13 +58,17 @@ def changed_key(kind: type[Machine]) -> tuple[str, str]:
 class Machines:
     """A node's machines. Every node adds the same ones before it starts."""
 
-    def __init__(self, node: Place, is_checked: bool = False) -> None:
+    def __init__(
+        self, node: Place, is_checked: bool = False, in_direct_read: Callable[[], bool] = bool
+    ) -> None:
         self._node = node
         self._work = Work(node.store)
+        self._work.in_direct_read = in_direct_read
         self.feed = Feed(self._work)
         node.store.changes.on_replaced = self.feed.replaced
         self.versions = Registry(self._work)
         self._known: dict[type[Machine], Machine] = {}
+        self.reads: dict[str, tuple[str, bool]] = {}  # by name: (pinned name, whether it may wait)
         self.checks = is_checked  # check every read for changes, not one in 16
         self._is_guarded = is_checked  # watch what writes do
 
@@ -96,6 +100,9 @@ class Machines:
         lineage = Lineage(self._work, [self._make(shape) for shape in shapes])
         self._known[kind] = lineage.newest.machine
         self.versions.add(lineage)
+        for name, method in lineage.newest.methods.items():
+            if not method.is_write:
+                self.reads[name] = (method.pinned, method.waits)
         releases = lineage.releases.values()
         tables = [*lineage.newest.tables.values()]
         for name in dict.fromkeys(name for release in releases for name in release.methods):

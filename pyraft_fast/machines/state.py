@@ -64,6 +64,7 @@ class Work:
         self.parts: tuple[Part, ...] = ()  # those that the command has used
         self.looks: list[Any] | None = None  # what it has looked at, if it may wait for a change
         self.feed: Any = None  # the change feed, once it has a reader
+        self.in_direct_read: Callable[[], bool] = bool  # whether it runs in its caller's thread
 
     def begin(self, command: str, is_write: bool, may_wait: bool) -> None:
         """Start a command."""

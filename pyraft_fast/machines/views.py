@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from pyraft_fast._elements import HashOrder
-from pyraft_fast.errors import TryAgain
+from pyraft_fast.errors import NeedsServingThread, TryAgain
 
 END: Final = 1 << 32  # of a cursor, which runs through the hashes of the names
 READ_NAMES: Final = 1 << 14  # hashed at a time
@@ -71,6 +71,10 @@ class View:
     def _complete(self) -> None:
         """Build what is missing. A read gets TryAgain if that would stall the node."""
         self.table.check_size()
+        if self._is_started and self._cursor == END:
+            return
+        if self.table.work.in_direct_read():  # where a signal handler could interrupt a step
+            raise NeedsServingThread
         self.start()
         table, left = self.table, len(self.table.data) * (END - self._cursor) // END
         if left > READ_ITEMS_MAX and not table.work.is_write and table.store.chores.wake:

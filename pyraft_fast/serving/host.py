@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
-from contextlib import AbstractContextManager
+from threading import RLock
 from typing import Any, Protocol
 
 from pyraft_fast.worker.data.store import Store
@@ -27,8 +27,8 @@ class Host(Protocol):
         """The state machine."""
 
     @property
-    def data_lock(self) -> AbstractContextManager[Any]:
-        """Held while handlers run; re-entrant."""
+    def data_lock(self) -> RLock:
+        """Held while handlers run."""
 
     @property
     def worker_map(self) -> Mapping[int, Any]:

@@ -19,7 +19,7 @@ from pyraft_fast.worker.table import CALLBACKS
 M = TypeVar("M", bound=Machine)
 T = TypeVar("T")
 NodeT = TypeVar("NodeT", bound="SimulatedNode")
-KEPT: Final = ("args", "logger")  # attributes of a replaced node that stay its own
+KEPT: Final = ("_machine_calls", "args", "logger")  # a replaced node keeps these attributes
 
 
 class SimulatedNode(RaftNode):

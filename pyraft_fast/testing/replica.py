@@ -329,6 +329,7 @@ class Replica:
         self.applier.incarnation = number
         reader = Reader(node, self.proposer, self.read_queue, self.rows.stopwatch)
         self.front = Front(loop, self.rows, reader, lambda: None)
+        self.direct = None  # every read takes its turn
         self.shard = self  # it plays both parts for the engine
         self.waits = self.rows.waits = Waits(loop, self.front)
         node.store.databases.once = SameProgramOnce(node.store, self.applier.carry)

@@ -169,6 +169,16 @@ READS: Final[list[Bug]] = [
         (f"{_GATE}_use_lease", "self.steady_ns() >= until_ms * NS_PER_MS", "not until_ms"),
     ),
     bug(
+        "direct-read-unchecked",
+        "a read in its caller's thread does not ask whether the data are current",
+        (
+            "serving.clients.direct:DirectReads._admits",
+            "bool(level.is_current is not None and level.is_current())",
+            "True",
+        ),
+        seeds=40,
+    ),
+    bug(
         "max-age-from-answer",
         "the age of data counts from when a round was confirmed, not from when it was asked",
         (f"{_GATE}_fulfil", "group.asked_ns", "self.steady_ns()"),

@@ -93,7 +93,7 @@ class Clients:
         self.keys: list[tuple[str, str]] = []  # (key, kind of its writes)
         self.clients: list[Client] = []
         self.asking = True
-        self.answered = 0
+        self.answered = self.entered = 0
         self.results: dict[str, int] = {}
         self.watches = 0  # how many `_watch` has started
         self.doubts = 0  # commands that a node received, and whose outcome is unknown
@@ -212,6 +212,14 @@ class Clients:
         if pending.kind in LOCKING and self.random.random() < 0.5:
             row = service.front.rows.find_at(0, pending.kind)
             row.idle_score = 48  # guess that such writes change nothing, rightly or not
+        self.entered += 1
+        if pending.kind == "get" and self.entered % 2:  # as from a thread of the program
+            answer = service.direct.run(words, parse_level(pending.level))
+            if answer is not None:
+                self.simulation.count("direct read")
+                pending.index = service.shard.applier.index
+                future.set(answer.value)
+                return
         call = SimCall(words, 0, future)
         call.pending = pending
         call.level = service.shard.read_queue.level(parse_level(pending.level))

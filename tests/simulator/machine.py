@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from random import Random
+from threading import RLock
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._slot import Slot
@@ -33,13 +34,6 @@ PIPE_SECONDS = 0.0001
 BELL_SECONDS = 0.00005
 
 
-class Lock:
-    """A data lock that does nothing, because there is only one thread."""
-
-    def __enter__(self) -> None: ...
-    def __exit__(self, *_: object) -> None: ...
-
-
 class SimHost:
     """Stands in for RaftNode as the host of an engine."""
 
@@ -48,7 +42,7 @@ class SimHost:
         self.nid = machine.nid
         self.store = Store()
         self.store.data.pack(1)  # pack nearly all collections
-        self.data_lock = Lock()
+        self.data_lock = RLock()
         self.worker_map = {0: worker_of(machine.program)}
         self.service: Any = None
 

@@ -6,9 +6,32 @@ from contextlib import nullcontext
 
 import pytest
 
+from pyraft_fast import Index, Machine, read, write
+from pyraft_fast.errors import ConfigError, Unavailable
 from tests.core.invariants import Broken
 from tests.simulator.bugs import named
 from tests.simulator.cluster import Cluster, Node
+
+
+class Prices(Machine):
+    cents: dict[str, int]
+    by_price = Index[str]("cents")
+
+    @write
+    def set(self, item: str, cents: int) -> None:
+        self.cents[item] = cents
+
+    @read
+    def get(self, item: str) -> int:
+        return self.cents[item]
+
+    @read(waits=True)
+    def wait_for(self, item: str) -> int:
+        return self.cents[item] if item in self.cents else self.wait()
+
+    @read
+    def cheapest(self) -> str:
+        return self.by_price.keys(limit=1)[0]
 
 
 def rounds_asked(node: Node) -> int:
@@ -56,3 +79,48 @@ def test_a_voter_that_was_alone_reads_what_its_successor_wrote(has_bug: bool) ->
         reply = client.send("get", "key")
         cluster.resume()
         assert reply.result() == "new"
+
+
+@pytest.mark.parametrize(("size", "level"), [(1, None), (3, "lease")])
+def test_a_program_reads_its_leader_without_any_wait(size: int, level: str | None) -> None:
+    with Cluster(size, machines=[Prices]) as cluster:
+        host = cluster.leader().host
+        prices = host.reading(level)[Prices]
+        cluster.run(0.2)
+        cluster.wait(prices.set("pen", 1))
+        cluster.wait(prices.get("pen"))
+        for cents in range(2, 20):
+            cluster.wait(prices.set("pen", cents))
+            assert host.reading(level).sync[Prices].get("pen") == cents  # no time passes
+        with pytest.raises(KeyError, match="ink"):
+            prices.get("ink").get(0)
+
+
+def test_a_read_leaves_the_building_of_an_index_to_the_serving_thread() -> None:
+    with Cluster(1, machines=[Prices]) as cluster:
+        host = cluster.leader().host
+        cluster.run(0.2)
+        cluster.wait(host[Prices].set("pen", 1))
+        cluster.wait(host[Prices].cheapest())
+        assert host[Prices].cheapest().done()
+        host.machines.versions.lineages["prices"].stop_views()
+        answer = host[Prices].cheapest()
+        assert not answer.done()
+        assert cluster.wait(answer) == "pen"
+
+
+@pytest.mark.parametrize("command", ["get", "wait_for"])
+def test_one_call_can_ask_for_a_stronger_level_than_its_node_has(command: str) -> None:
+    with Cluster(machines=[Prices], reads="local") as cluster:
+        node = cluster.follower()
+        cluster.run(0.2)
+        cluster.wait(node.host[Prices].set("pen", 1))
+        strict = getattr(node.host.reading("linearizable")[Prices], command)
+        assert cluster.wait(strict("pen")) == 1
+        cluster.cut(node)
+        cluster.wait(cluster.leader().host[Prices].set("pen", 2))
+        assert cluster.wait(node.host[Prices].get("pen")) == 1
+        with pytest.raises(Unavailable):
+            cluster.wait(strict("pen"))
+        with pytest.raises(ConfigError, match="not 'soon'"):
+            node.host.reading("soon")

@@ -336,8 +336,9 @@ class Waits:
 
     def touched(self, keys: Keys) -> None:
         """Wake the waiters of keys that may have changed."""
-        for database, names in keys.items():
-            self._touched(database, names)
+        with self._front.reader.read_queue.lock:  # machines' commands are tried on the data
+            for database, names in keys.items():
+                self._touched(database, names)
 
     def _touched(self, database: int, keys: Iterable[Any]) -> None:
         queues = self._queues[database]

@@ -27,6 +27,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.limits import CALLS_MAX
 from pyraft_fast.link.loop import new_loop
 from pyraft_fast.link.native import run_greenlets, start_thread
+from pyraft_fast.read_level import ReadLevel, parse_level
 from pyraft_fast.security.files import check_files
 from pyraft_fast.serving.callbacks import Callbacks
 from pyraft_fast.serving.clients.calls import Call, too_many_calls
@@ -243,6 +244,11 @@ class Engine:
         """Whether the caller runs in the serving thread, and so must not block."""
         return self._ident == threading.get_ident()
 
+    def in_direct_read(self) -> bool:
+        """Whether this thread of the program is inside a read. The serving thread waits for it."""
+        direct = None if self._service is None else self._service.direct
+        return direct is not None and direct.thread == threading.get_ident()
+
     # Starting and stopping
 
     def start(self) -> None:
@@ -352,7 +358,7 @@ class Engine:
             return
         with contextlib.suppress(RuntimeError):  # the loop is closed already
             loop.call_soon_threadsafe(service.stop, timeout * CHILD_STOP_SHARE)
-        if self.in_loop():
+        if self.in_loop() or self.in_direct_read():
             return
         while not self._ended.wait(timeout) and service.shard.writes_last:
             pass
@@ -402,7 +408,38 @@ class Engine:
             return remote.submit([*words], offset)
         return self.submit_here(words, offset)
 
-    def submit_here(self, words: Sequence[Any], offset: int) -> Future:
+    def submit_read(self, words: list[Any], level: ReadLevel | None, may_wait: bool) -> Future:
+        """Run a machine's read at `level`, or at the node's. If it can, it runs in this thread."""
+        service = self._service
+        direct = None if service is None or self._loop is None else service.direct
+        # A read does not overtake calls that the serving thread has yet to see.
+        if direct is not None and not self._calls and not self.in_loop():
+            answer = direct.run(words, level)
+            if answer is not None:
+                return answer
+        if level is None:
+            return self.submit(words)
+        if direct is not None and not may_wait and self._elsewhere() is None:
+            return self.submit_here(words, 0, level)
+        # Blocked commands and other processes know only the node's level.
+        if parse_level(self.settings.reads).covers(level):
+            return self.submit(words)
+        return self._submit_caught_up(words)
+
+    def _submit_caught_up(self, words: list[Any]) -> Future:
+        future, caught_up = Future(words), self.catch_up()
+        future.giver = caught_up.giver
+
+        def submit(done: Future) -> None:
+            source = done if isinstance(done.value, BaseException) else self.submit(words)
+            future.follow(source, lambda value: value)
+
+        caught_up.add_done_callback(submit)
+        return future
+
+    def submit_here(
+        self, words: Sequence[Any], offset: int, level: ReadLevel | None = None
+    ) -> Future:
         """`submit` in this process, even if `remote` is set."""
         future = Future(words, offset)
         try:
@@ -411,11 +448,13 @@ class Engine:
             future.set(CommandError(f"the words cannot be copied: {type(error).__name__}: {error}"))
             return future
         service = self._service
-        if service is not None and self.in_loop():
+        if service is not None and (self.in_loop() or self.in_direct_read()):
             future.giver = threading.get_ident()
-            if service.handling:
+            if service.handling or not self.in_loop():
                 self._submit_inside(service, call)
                 return future
+        if service is not None and level is not None:
+            call.level = service.shard.read_queue.level(level)
         if len(self._calls) >= CALLS_MAX:
             call.finish(too_many_calls())
             return future
@@ -440,7 +479,7 @@ class Engine:
             value = row.perform(self._host, call.words)
             # At level 1 the handler gets the stored object itself, as on older nodes.
             call.finish(handed_out(value) if self._host.store.level > 1 else value)
-        elif not service.front.reader.alone:
+        elif not (service.front.reader.alone and self.in_loop()):
             call.finish(
                 CommandError(
                     f"a handler cannot send {row.name!r} through the log of its own node; call "
@@ -484,7 +523,7 @@ class Engine:
 
     def _in_loop_soon(self, future: Future, action: Callable[[Service], object]) -> Future:
         """Schedule `action`, which completes `future`, on the serving loop. Returns `future`."""
-        if self.in_loop():
+        if self.in_loop() or self.in_direct_read():
             future.giver = threading.get_ident()
         loop, service = self._loop, self._service
         if loop is not None and service is not None and self.running:

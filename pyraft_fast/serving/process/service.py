@@ -14,6 +14,7 @@ from pyraft_fast.serving.callbacks import Callbacks
 from pyraft_fast.serving.clients import connection_commands
 from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.clients.connection import Fanout
+from pyraft_fast.serving.clients.direct import DirectReads
 from pyraft_fast.serving.clients.door import Door
 from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.permissions import Permissions
@@ -70,6 +71,7 @@ class Service:
             system.make_snapshot_writer,
         )
         front = self.front = Front(loop, shard.rows, shard.reader, shard.settle_soon)
+        self.direct = DirectReads(shard, front)
         self.readiness = Readiness(shard)
         self.door = Door(shard, self.readiness)
         self.waits = shard.rows.waits = Waits(loop, front)

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import asyncio
 import heapq
+import threading
 from collections.abc import Callable
 from functools import partial
 from typing import Final, Protocol
@@ -63,7 +64,11 @@ class ReadSink(Protocol):
 
 
 class ReadQueue:
-    """Open, asked and confirmed groups. Loop thread only."""
+    """Open, asked and confirmed groups. Loop thread only.
+
+    The exception is a thread that holds `lock`, which may ask a level whether it `is_current`; see
+    `clients.direct`. The loop holds that lock while the data are not those of one checked entry.
+    """
 
     def __init__(
         self,
@@ -79,6 +84,7 @@ class ReadQueue:
         self._dirty = dirty
         self._arm = arm  # schedules `sweep`
         self._contexts = 0
+        self.lock = threading.RLock()
         self.round_times = Times()
         self.serving = False
         self.clock_ms = 0  # the newest cluster time that matches the applied data
@@ -145,7 +151,9 @@ class ReadQueue:
         """
         if self.steady_ns() >= until_ms * NS_PER_MS:
             return False
-        self.clock_ms = max(self.clock_ms, clock_ms)
+        if clock_ms > self.clock_ms:
+            with self.lock:  # two threads must not set it back
+                self.clock_ms = max(self.clock_ms, clock_ms)
         return True
 
     def _begin(self, group: ReadGroup) -> None:

@@ -231,7 +231,8 @@ class Shard(VersionOwner):
             self.consensus.read(context, by_lease)
 
     def lease(self) -> tuple[int, int] | None:
-        shown = None if self.consensus is None else self.consensus.lease()
+        consensus = self.consensus  # the caller may be in another thread
+        shown = None if consensus is None else consensus.lease()
         return shown[1:] if shown is not None and shown[0] == self.applier.index else None
 
     def _role(self, now: RoleFact) -> None:
@@ -332,8 +333,9 @@ class Shard(VersionOwner):
         if consensus is None:
             return
         if self._fatal is None and not self.guard.halted:
-            self._drain_rest(consensus)
-            self.guard.turn()
+            with self.read_queue.lock:
+                self._drain_rest(consensus)
+                self.guard.turn()
         self._taken.clear()
         consensus.kill()
         consensus.close()
@@ -431,6 +433,18 @@ class Shard(VersionOwner):
         """Take and apply records for at most a time slice, then answer."""
         if not self._is_whole or (self.standstill and not self.standstill.is_fetching):
             return  # `drain` is called again after the load or standstill
+        with self.read_queue.lock:  # the program's threads see no entry before it is checked
+            self._apply_slice()
+            if not self.guard.turn():  # before any answer leaves
+                return
+        if self._said.role != self.role.role:
+            self._show_role()
+        self.settle()
+        self.expiry.applied()
+        if self._is_whole and not self.is_stopping:  # a stop would kill the writer
+            self.saving.write_if_due()
+
+    def _apply_slice(self) -> None:
         until = self.system.monotonic() + SLICE_SECONDS
         changes = self.host.store.changes
         deferred = changes.deferred = {}
@@ -446,14 +460,6 @@ class Shard(VersionOwner):
             call()
         if self.outcomes.unwritten:
             self.outcomes.write()
-        if not self.guard.turn():  # before any answer leaves
-            return
-        if self._said.role != self.role.role:
-            self._show_role()
-        self.settle()
-        self.expiry.applied()
-        if self._is_whole and not self.is_stopping:  # a stop would kill the writer
-            self.saving.write_if_due()
 
     def drain_to_removal(self) -> bool:
         """Apply the remaining records, and return whether they include this node's removal."""
@@ -606,7 +612,8 @@ class Shard(VersionOwner):
             self.outcomes.tick(self.applier.index, self.applier.term)
         self.memory.second_passed()
         self.versions.tick()
-        self.host.store.databases.second_passed()
+        with self.read_queue.lock:  # it packs values
+            self.host.store.databases.second_passed()
 
     def _do_chores(self) -> None:
         with self.host.data_lock:
@@ -647,8 +654,9 @@ class Shard(VersionOwner):
     def apply_remaining(self) -> None:
         """Apply and answer everything left in the ring."""
         if self.consensus is not None and self._is_whole:
-            self._drain_rest(self.consensus)
-            self.guard.turn()
+            with self.read_queue.lock:
+                self._drain_rest(self.consensus)
+                self.guard.turn()
             self.settle()
 
     def write_last(self, then: Callable[[], None]) -> None:

@@ -225,7 +225,7 @@ class Versions:
         self._is_stale = False
         offers = self._functions.look()
         if offers != self.mine.offers:
-            self.mine = Program(LEVEL, offers, machines=self.machines.examine())
+            self.mine = Program(LEVEL, offers, machines=self._examine_machines())
             if len(encode(self.mine)) > DIGESTS_BYTES_MAX:
                 self.host.fail(
                     f"this program has {len(offers)} write commands of its own, more than nodes "
@@ -245,9 +245,13 @@ class Versions:
         self._count_databases()
         self._owner.agreement_changed()
 
+    def _examine_machines(self) -> Note:
+        with self.host.data_lock:  # a thread of the program may be reading them
+            return self.machines.examine()
+
     def find_foreign(self) -> None:
         """Recompute `foreign` after a change to the program or the agreement."""
-        machines = self.machines.examine()
+        machines = self._examine_machines()
         if machines != self.mine.machines:
             self.mine = self.mine._replace(machines=machines)
             self.tell()

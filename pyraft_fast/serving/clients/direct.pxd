@@ -1,0 +1,35 @@
+cimport cython
+
+from pyraft_fast.serving.clients.front cimport Front
+from pyraft_fast.serving.replica.rounds cimport Level
+from pyraft_fast.serving.replica.row cimport Row
+from pyraft_fast.worker.gate cimport Caller, Gate
+
+
+cdef class Read:
+    cdef public Row row
+    cdef public Py_ssize_t fines
+
+
+cdef class DirectReads:
+    cdef object _shard
+    cdef Front _front
+    cdef object _host
+    cdef Gate _gate
+    cdef object _queue
+    cdef Caller _caller
+    cdef bint _is_possible
+    cdef dict _reads
+    cdef long long _rows_version
+    cdef long long _ended_ns
+    cdef long long _burst_ns
+    cdef readonly unsigned long thread
+
+    @cython.locals(read=Read)
+    cpdef run(self, words, wanted)
+    cdef Read _find(self, name)
+    cdef bint _admits(self, Level level, Read read, words) except -1
+    @cython.locals(row=Row, began_ns=cython.longlong, ended_ns=cython.longlong, has_paused=bint)
+    cdef _read(self, Level level, Read read, words)
+    cdef _perform(self, Row row, words)
+    cdef _count(self, Level level, Row row, words, long long took_ns)
