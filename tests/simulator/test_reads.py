@@ -15,7 +15,7 @@ from tests.simulator.cluster import Cluster, Node
 
 class Prices(Machine):
     cents: dict[str, int]
-    by_price = Index[str]("cents")
+    by_price: Index[int] = Index("cents")
 
     @write
     def set(self, item: str, cents: int) -> None:

@@ -25,7 +25,7 @@ cdef class DirectReads:
     cdef long long _burst_ns
     cdef readonly unsigned long thread
 
-    @cython.locals(read=Read)
+    @cython.locals(level=Level, read=Read)
     cpdef run(self, words, wanted)
     cdef Read _find(self, name)
     cdef bint _admits(self, Level level, Read read, words) except -1

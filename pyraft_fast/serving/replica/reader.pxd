@@ -26,6 +26,7 @@ cdef class Reader:
     cdef public bint reading
 
     cpdef read(self, Origin origin, Row row, words)
+    @cython.locals(level=Level)
     cdef ReadGroup join(self, Origin origin, Row row, words, ReadGroup group)
     cdef ReadGroup run_joined(self, Origin origin, ReadGroup group)
     @cython.locals(
@@ -34,7 +35,7 @@ cdef class Reader:
     )
     cpdef run_reads(self, Origin origin)
     cdef bint is_idle(self, Origin origin, Row row, words) except -1
-    @cython.locals(own=ReadGroup)
+    @cython.locals(rounds=Rounds, own=ReadGroup)
     cdef ReadGroup join_idle(self, Origin origin, Row row, words, ReadGroup group)
     cpdef bint write_idle(self, Origin origin, Row row, words) except -1
     cdef bint _answer_idle(self, Origin origin, ReadGroup group, Row row, words) except -1
