@@ -86,6 +86,7 @@ FIRST_CALLS: dict[str, Callable[[Any], object]] = {
     "sync": lambda node: node.sync[Desk].put("a") == 1,
     "retrying": lambda node: node.retrying().sync[Desk].put("a") == 1,
     "ordered": lambda node: node.ordered()[Desk].put("a").get() == 1,
+    "reading": lambda node: node.reading("lease").sync[Desk].put("a") == 1,
     "catch_up": lambda node: node.catch_up().get(),
     "login": lambda node: node.login() and refuses(WrongPass, lambda: node.login("nobody", "x")),
     "check_peer": lambda node: node.check_peer(LOCAL_CLIENT) is None,
