@@ -80,7 +80,7 @@ cdef enum:
     FORM_RUN = 32  # a deque
     FORM_ITEMS = 33  # its members lie in order in `items`
     FORM_SCORES = 34  # `scores` maps members to floats, `entries` sorts them
-    FORM_TREE = 35  # a dict of another kind
+    FORM_TREE = 35  # a dict of another kind; its `timetables`, if any, hold deadlines
     FORM_BLOCKS = 36  # counts as a deque; `between` gives some elements
 
 RUN = FORM_RUN
@@ -265,6 +265,7 @@ cdef u64 walk(object value, int level) except? 0:
 
 cdef u64 known(object value, int form, int level) except? 0:
     """A value of one of the worker's types."""
+    cdef u64 state
     if form == FORM_RUN:
         return run(value, level)
     if form == FORM_BLOCKS:
@@ -272,7 +273,10 @@ cdef u64 known(object value, int form, int level) except? 0:
     if form == FORM_SCORES:
         return scored(value, level)
     if form == FORM_TREE:
-        return mapping(value, FORM_TREE, level)
+        state = mapping(value, FORM_TREE, level)
+        for timetable in getattr(value, "timetables", ()):
+            state = mixed(state, mapping(timetable, IS_DICT, level))
+        return state
     items = value.items
     if not (PyList_Check(items) or PyTuple_Check(items)):
         return by_type(value)

@@ -14,6 +14,11 @@ cdef enum:
     PLACES_MAX = 1 << 17  # shared containers visited before we assume a cycle
 
 
+cdef inline bint has_lifetimes(object value) except -1:
+    """Whether it is a hash whose fields expire. They do so only while it stays at its key."""
+    return Py_TYPE(value) != &PyDict_Type and PyDict_Check(value) and hasattr(value, "timetables")
+
+
 @cython.final
 cdef class Stored:
     """The containers that one command of a program has stored or fetched.
@@ -42,6 +47,8 @@ cdef class Stored:
             if PyDict_GetItemWithError(data, key) == <PyObject*> value:
                 self.fetch(key, value)
                 return value
+            if has_lifetimes(value):
+                value = dict(value)
             is_new = value is not self.taken
             if not is_new or self.fits(value, 0, True):
                 self.placed[key] = is_new
@@ -120,7 +127,7 @@ cdef class Stored:
                 return False
             if kind == PLAIN:
                 continue
-            if refs_of(<PyObject*> one) > holders:
+            if refs_of(<PyObject*> one) > holders or has_lifetimes(one):
                 self.places += 1
                 self.is_shared |= type(one) is not tuple or has_holder(one)
             if not self.fits(one, depth + 1, whole):

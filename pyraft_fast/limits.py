@@ -81,6 +81,7 @@ BATCH_COMMANDS_MAX: Final = 16 * KIB  # higher, because the last commands may ar
 DATABASES_MAX: Final = 10_000  # that SELECT may choose from
 NAME_LENGTH_MAX: Final = 200  # characters in a name that a program chooses, as for a machine
 TRANSACTION_COMMANDS_MAX: Final = 10_000  # between MULTI and EXEC
+TRANSACTION_STEPS_MAX: Final = 1_000_000_000  # their estimated work: 10 s or more
 BATCH_READS_MAX: Final = 64  # reads of one connection that piggyback on a batch
 RECORD_BYTES_MAX: Final = 80 * MIB  # header and payload of one log record
 PENDING_BATCHES_MAX: Final = 256  # proposed by this node and not yet applied

@@ -31,6 +31,7 @@ def status_of(
         "commit": raft.log.commit,
         "leader_applied": driver.readiness.applied.get(raft.leader, 0),
         "last": raft.log.last,
+        "stable": raft.log.stable,
         "first": raft.log.first,
         "published": driver.publisher.published,
         "snapshot_index": 0 if driver.snapshot is None else driver.snapshot.index,

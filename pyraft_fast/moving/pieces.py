@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from pyraft_fast.limits import MIB
+from pyraft_fast.rdb.hashes import ExpiringFields
 from pyraft_fast.rdb.payload import dump_value
 from pyraft_fast.rdb.streams import count_entries, entries_of
 from pyraft_fast.rdb.values import HASH, LIST, SET, SORTED_SET, STREAM, STRING, Value
@@ -50,6 +51,12 @@ def pieces_of(key: str, value: Value) -> Iterator[list[Command]]:
         elements = plain.items() if kind == HASH else zip(plain)
     for piece in _grouped(elements):
         yield [[ADDING[kind], key, *(word for element in piece for word in element)]]
+
+
+def lifetimes_of(key: str, value: Value) -> Iterator[list[Command]]:
+    """Yield the commands that give the fields of a hash their deadlines, a batch at a time."""
+    ends_ms = value[1].ends_ms if isinstance(value[1], ExpiringFields) else {}
+    return _grouped(["HPEXPIREAT", key, str(end), "FIELDS", "1", f] for f, end in ends_ms.items())
 
 
 def _grouped(rows: Iterable[Sequence[str]]) -> Iterator[list[Any]]:

@@ -1,4 +1,4 @@
-"""Rewrites the commands in an AOF that Redis 7.0 would not accept from a client.
+"""Rewrites the commands in an AOF that a node would not accept from a client.
 
 A conditional write is logged only if it took effect, so conditions can simply be dropped. Commands
 without an equivalent are left as they are, and fail when they are replayed.
@@ -49,10 +49,9 @@ def _msetex(words: list[str]) -> Commands:
 
 
 def _hsetex(words: list[str]) -> Commands:
-    """Redis 8 also logs HINCRBYFLOAT this way."""
-    options, pairs = _split(words, 2, "FIELDS")
-    has_deadline = options - {"KEEPTTL", "FNX", "FXX", "NX", "XX"}
-    return [words if has_deadline else ["hset", words[1], *pairs]]
+    at = [word.upper() for word in words].index("FIELDS", 2)
+    options = [word for word in words[2:at] if word.upper() not in ("FNX", "FXX", "NX", "XX")]
+    return [[*words[:2], *options, *words[at:]]]
 
 
 def _xadd_or_xtrim(words: list[str]) -> Commands:
@@ -111,7 +110,6 @@ def emptied_slots(words: list[str]) -> set[int] | None:
 RULES: Final[dict[str, Callable[[list[str]], Commands]]] = {
     "cluster": lambda words: [] if words[1].upper() == "SYNCSLOTS" else [words],  # Valkey's moves
     "function": _function,
-    "hgetdel": lambda words: [["hdel", words[1], *words[4:]]],
     "hsetex": _hsetex,
     "msetex": _msetex,
     "restore": _restore,

@@ -17,7 +17,7 @@ from pyraft_fast.limits import DATABASES_MAX
 from pyraft_fast.moving.rewriting import emptied_slots, rewrite
 from pyraft_fast.rdb.files import Entry, Key, Library
 from pyraft_fast.rdb.values import STRING
-from pyraft_fast.worker.commands.dumping import CODES, rdb_entries
+from pyraft_fast.worker.commands.dumping import frozen, rdb_entries
 from pyraft_fast.worker.data.agreement import LEVEL, Agreement
 from pyraft_fast.worker.data.databases import inside
 from pyraft_fast.worker.data.dice import Dice
@@ -60,7 +60,7 @@ class Scratch:
         if entry.trouble:
             store.load_thawed(entry.name, TreeNode(reason=entry.trouble), deadline)
         else:
-            store.load_item(entry.name, CODES[entry.value[0]], entry.value[1], deadline)
+            store.load_item(entry.name, *frozen(entry.value), deadline)
 
     def run(self, words: list[str]) -> None:
         """Replay a command. If it fails, its key is marked as not importable."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable, Iterator
 from itertools import count
 from typing import Any, Final
@@ -10,9 +11,17 @@ from pyraft_fast._routing import slot_of
 from pyraft_fast.client.batches import Batches
 from pyraft_fast.errors import CommandError, NoPerm, OutOfMemory, RaftException
 from pyraft_fast.limits import COMMAND_BYTES_MAX, KIB, MIB
-from pyraft_fast.moving.pieces import COUNTING, length_of, pieces_of, words_in
+from pyraft_fast.moving.pieces import COUNTING, length_of, lifetimes_of, pieces_of, words_in
 from pyraft_fast.moving.progress import size_of
-from pyraft_fast.rdb.payload import VERSIONS, dump_value, is_newer, restore_value, version_of
+from pyraft_fast.rdb.payload import (
+    VERSIONS,
+    dump_libraries,
+    dump_value,
+    is_newer,
+    restore_libraries,
+    restore_value,
+    version_of,
+)
 from pyraft_fast.rdb.values import STRING, Value
 from pyraft_fast.rdb.writing import FORMS
 
@@ -157,6 +166,10 @@ class Target:
             self.client(0).command("FUNCTION", "RESTORE", payload, "REPLACE")
         except CommandError as error:
             self.refuse(0, FUNCTIONS, str(error))
+            with contextlib.suppress(CommandError):
+                codes = restore_libraries(payload, accepts_newer=True)
+                for code in codes if len(codes) > 1 else ():  # one must not cost the others
+                    self.put_functions(dump_libraries([code]))
 
     def remove_library(self, name: str) -> None:
         """Delete a function library, if the cluster has it."""
@@ -173,14 +186,20 @@ class Target:
         if client.groups():  # RENAME needs both keys in one slot
             names = (f"{key}{STAGING_SUFFIX}:{number}" for number in count())
             staging = next(name for name in names if slot_of(name) == slot_of(key))
+        may_be_gone = bool(end_ms)
         try:
             if not any(_build(client, staging, value) for _ in range(BUILD_ATTEMPTS)):
                 raise CommandError("the cluster did not keep all of its elements")
             client.command(*(("PEXPIREAT", staging, end_ms) if end_ms else ("PERSIST", staging)))
+            for commands in lifetimes_of(staging, value):  # last, since they may remove fields
+                may_be_gone = True
+                for reply in client.batch(commands):
+                    if isinstance(reply, RaftException):
+                        raise reply
             try:
                 client.command("RENAME", staging, key)
             except CommandError as error:
-                if not end_ms or "no such key" not in str(error):
+                if not may_be_gone or "no such key" not in str(error):
                     raise
                 client.command("DEL", key)  # the deadline has already passed
         except (CommandError, NoPerm, OutOfMemory) as error:

@@ -3,6 +3,7 @@
     reader           bytes, lengths and strings
     packed           small collections stored in one string
     values, streams  decoding each type
+    hashes           hashes whose fields have deadlines
     writing          encoding
     payload          the framing of DUMP and RESTORE
     files            whole files

@@ -117,6 +117,12 @@ def refuse_newer(data: bytes) -> None:
         raise BadPayload(f"a value has the unknown type {data[0]}")
 
 
+def is_empty(data: bytes) -> bool:
+    """Whether a payload is a valid footer alone, as FUNCTION DUMP returns without libraries."""
+    version, check = int.from_bytes(data[:2], "little"), int.from_bytes(data[2:], "little")
+    return len(data) == FOOTER_BYTES and version in VERSIONS and crc64(data[:2]) == check
+
+
 def _opened(data: bytes) -> bytes:
     """Verify the footer and return the bytes before it. Raises CommandError."""
     check = int.from_bytes(data[-CHECK_BYTES:], "little")

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast.errors import BadPayload
+from pyraft_fast.rdb.hashes import ExpiringFields
 from pyraft_fast.rdb.packed import intset, listpack, ziplist, zipmap
 from pyraft_fast.rdb.reader import Reader
 from pyraft_fast.rdb.streams import read_stream
@@ -17,8 +18,9 @@ SORTED_SET: Final = "zset"
 HASH: Final = "hash"
 STREAM: Final = "stream"
 PLAIN_NODE, PACKED_NODE = 1, 2  # a quicklist node holds one long string, or a listpack
-FIELDS_END: Final = "it has fields with deadlines, which are not supported"
 MODULE: Final = "it has a module's data type"
+
+EXPIRING_FORMS: Final = (22, 24, 25)  # hashes that have fields with deadlines
 
 Value = tuple[str, Any]  # its type, as TYPE names it, and its plain form
 
@@ -36,7 +38,9 @@ def read_value(reader: Reader, form: int, shift_ms: int = 0) -> Value:
         raise BadPayload(f"a value has the unknown type {form}")
     kind, read = known
     plain = read(reader)
-    if kind in (SET, SORTED_SET, HASH):
+    if form in EXPIRING_FORMS:
+        plain = _with_deadlines(reader, plain)
+    elif kind in (SET, SORTED_SET, HASH):
         plain = _unlike(reader, kind, plain)
     if not plain and kind != STRING:
         reader.note("it is empty")
@@ -125,36 +129,44 @@ def _packed_scores(flat: list[str]) -> list[Any]:
     return mixed
 
 
-def _hash_of_valkey(reader: Reader) -> list[str]:
+def _with_deadlines(reader: Reader, flat: list[Any]) -> Any:
+    """Make a hash of fields, values and deadlines, where None stands for no deadline."""
+    fields = _unlike(reader, HASH, [part for at, part in enumerate(flat) if at % 3 < 2])
+    ends_ms = {flat[at - 2]: flat[at] for at in range(2, len(flat), 3) if flat[at] is not None}
+    return ExpiringFields(fields.items(), ends_ms) if ends_ms else fields
+
+
+def _hash_of_valkey(reader: Reader) -> list[Any]:
     """Read each field with its value and deadline (-1 for none)."""
-    flat: list[str] = []
+    flat: list[Any] = []
     for _ in range(reader.length()):
         flat += (reader.text(), reader.text())
-        if reader.number(8) != -1:
-            reader.note(FIELDS_END)
+        end_ms = reader.number(8)
+        flat.append(None if end_ms == -1 else end_ms)
     return flat
 
 
-def _ending_hash(reader: Reader) -> list[str]:
-    """Read the earliest deadline, then each field's deadline (0 for none), name and value."""
-    reader.take(8)
-    flat: list[str] = []
+def _ending_hash(reader: Reader) -> list[Any]:
+    """Read the earliest deadline, then each field's distance from it plus 1, name and value."""
+    first_ms = reader.number(8)
+    flat: list[Any] = []
     for _ in range(reader.length()):
-        if reader.length():
-            reader.note(FIELDS_END)
-        flat += (reader.text(), reader.text())
+        later_ms = reader.length()
+        flat += (reader.text(), reader.text(), first_ms + later_ms - 1 if later_ms else None)
     return flat
 
 
-def _packed_ending_hash(reader: Reader) -> list[str]:
-    """Read the earliest deadline, then a listpack of field, value and deadline triples."""
+def _packed_ending_hash(reader: Reader) -> list[Any]:
+    """Read the earliest deadline, then a listpack of field, value and deadline (0 for none)."""
     reader.take(8)
-    parts = listpack(reader.blob())
-    if len(parts) % 3:
+    flat: list[Any] = listpack(reader.blob())
+    if len(flat) % 3:
         raise BadPayload("a value is missing")
-    if any(end != "0" for end in parts[2::3]):
-        reader.note(FIELDS_END)
-    return [part for at, part in enumerate(parts) if at % 3 < 2]
+    try:
+        flat[2::3] = [int(end_ms) or None for end_ms in flat[2::3]]
+    except ValueError:
+        raise BadPayload("a field's deadline is not a number") from None
+    return flat
 
 
 def _inline_fields(reader: Reader) -> list[str]:

@@ -11,10 +11,12 @@ from itertools import chain
 from typing import Any, Final
 
 from pyraft_fast._rdb import encode_elements, encode_stream_node
+from pyraft_fast.rdb.hashes import ExpiringFields
 from pyraft_fast.rdb.streams import SEQUENCE_MAX, entries_of
 from pyraft_fast.rdb.values import HASH, LIST, SET, SORTED_SET, STREAM, STRING, Value
 
 FORMS: Final = {STRING: 0, LIST: 1, SET: 2, HASH: 4, SORTED_SET: 5, STREAM: 19}
+EXPIRING_FORM: Final = 24  # the only one that needs Redis 7.4
 
 
 def write_value(value: Value, shift_ms: int = 0) -> bytes:
@@ -23,12 +25,23 @@ def write_value(value: Value, shift_ms: int = 0) -> bytes:
     if kind == STREAM:
         blocks = [entries_of(block) for block in plain[2:]]
         return b"".join(write_stream(plain[:2], blocks, shift_ms))
+    if isinstance(plain, ExpiringFields):
+        return _write_expiring(plain)
     form = bytes((FORMS[kind],))
     if kind == STRING:
         return form + encode_elements([plain])
     count = len(plain) // 2 if kind == SORTED_SET else len(plain)
     elements = chain.from_iterable(plain.items()) if kind == HASH else plain
     return form + length(count) + encode_elements(elements)
+
+
+def _write_expiring(fields: Any) -> bytes:
+    ends_ms = fields.ends_ms
+    first_ms = min(ends_ms.values())
+    pieces = [bytes((EXPIRING_FORM,)), struct.pack("<q", first_ms), length(len(fields))]
+    for pair in fields.items():
+        pieces += [length(ends_ms.get(pair[0], first_ms - 1) - first_ms + 1), encode_elements(pair)]
+    return b"".join(pieces)
 
 
 def write_stream(head: list[Any], blocks: list[list[Any]], shift_ms: int) -> Iterator[bytes]:
@@ -47,7 +60,7 @@ def write_stream(head: list[Any], blocks: list[list[Any]], shift_ms: int) -> Ite
 
 
 def _write_group(group: list[Any], shift_ms: int) -> bytes:
-    name, ms, sequence, read, consumers, pending = group
+    name, ms, sequence, read, consumers, pending = group[:6]  # Redis 7.0 has no active times
     pieces = [encode_elements([name]), length(ms), length(sequence)]
     pieces += [length(read if read >= 0 else SEQUENCE_MAX), length(len(pending) // 5)]
     owned: list[list[bytes]] = [[] for _ in consumers[::2]]

@@ -15,13 +15,18 @@ from pyraft_fast._routing import slot_of
 from pyraft_fast.errors import StorageError, TryAgain
 from pyraft_fast.limits import SLOTS
 from pyraft_fast.sharding.codec import decode
-from pyraft_fast.sharding.edits import shifted
 from pyraft_fast.sharding.slots import ALL, NONE, Slots
 from pyraft_fast.sharding.state import KEY, STORE, Claim, State, merged
 from pyraft_fast.storage.snapshot import Item, Meta, read_items, read_meta, write_snapshot
 from pyraft_fast.worker.data.agreement import read_agreement
-from pyraft_fast.worker.data.codes import DATABASE, KEYLESS, SCRIPT, STREAM, WATCH
-from pyraft_fast.worker.data.stream_codes import shift_times
+from pyraft_fast.worker.data.codes import (
+    DATABASE,
+    KEYLESS,
+    SCRIPT,
+    WATCH,
+    shift_clock,
+    shifted,
+)
 
 
 def refuse_part(path: str, items: Iterable[Item]) -> Iterator[Item]:
@@ -130,6 +135,5 @@ def _kept(path: str, owned: Slots, ahead_ms: int, is_first: bool) -> Iterator[It
         elif item.code == DATABASE:
             yield item
         elif owned.flags[slot_of(item.key)]:
-            if item.code == STREAM:
-                shift_times(item.value, ahead_ms)
+            shift_clock(item.code, item.value, ahead_ms)
             yield item._replace(deadline_ms=shifted(item.deadline_ms, ahead_ms))

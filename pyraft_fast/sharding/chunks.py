@@ -16,14 +16,13 @@ from msgspec import Struct, field
 from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import KIB, MOVED_KEY_BYTES_MAX
-from pyraft_fast.sharding.edits import COLLECTIONS, Editor, key_of, plain_key, put_edits, shifted
+from pyraft_fast.sharding.edits import COLLECTIONS, Editor, key_of, plain_key, put_edits
 from pyraft_fast.sharding.router import Touched
 from pyraft_fast.sharding.state import ENTRY
 from pyraft_fast.worker.commands.once import ANSWERS, SESSIONS
-from pyraft_fast.worker.data.codes import STREAM, freeze
+from pyraft_fast.worker.data.codes import freeze, shift_clock, shifted
 from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.data.stream_codes import shift_times
-from pyraft_fast.worker.types import SortedSet, Stream
+from pyraft_fast.worker.types import ExpiringHash, SortedSet, Stream
 
 CHUNK_ITEMS = 1000  # which take a few milliseconds to pack or to apply
 CHUNK_BYTES: Final = 256 * KIB
@@ -67,6 +66,10 @@ def _take_key(stores: list[Store], touched: Touched, key: Any) -> bytes:
     touched.keys.pop(key, None)
     touched.followed.pop(key, None)
     if not isinstance(touched, Editor):
+        if any(store.data.kind(key) is ExpiringHash for store in stores):
+            raise CommandError(
+                f"key {key!r:.100} has fields that expire; send RAFT.UPGRADE to both groups"
+            )
         return _checked(key, _pack_key(stores, key))
     if not any(_is_long(dict.get(store.data, key)) for store in stores):
         packed = _pack_key(stores, key)
@@ -138,8 +141,7 @@ def put_chunk(store: Store, chunk: Chunk, ahead_ms: int) -> None:
 
 def _put_keys(items: list[Any], ahead_ms: int, store: Store) -> None:
     for key, code, value, deadline in items:
-        if code == STREAM:
-            shift_times(value, ahead_ms)
+        shift_clock(code, value, ahead_ms)
         store.load_item(key, code, value, shifted(deadline, ahead_ms))
 
 

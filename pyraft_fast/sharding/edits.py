@@ -27,13 +27,13 @@ from pyraft_fast.limits import KIB
 from pyraft_fast.sharding.keys import keys_of
 from pyraft_fast.sharding.router import Touched
 from pyraft_fast.sharding.state import ENTRY, KEY, STORE
-from pyraft_fast.worker.data.codes import STREAM, freeze, thaw
+from pyraft_fast.worker.data.codes import STREAM, freeze, shift_clock, shifted, thaw
 from pyraft_fast.worker.data.copies import FIXED
 from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.data.stream_codes import freeze_head, shift_times
+from pyraft_fast.worker.data.stream_codes import freeze_head
 from pyraft_fast.worker.effects import effects_of
 from pyraft_fast.worker.spec import SPECS
-from pyraft_fast.worker.types import LongList, RedisList, RedisSet, SortedSet, Stream
+from pyraft_fast.worker.types import ExpiringHash, LongList, RedisList, RedisSet, SortedSet, Stream
 from pyraft_fast.worker.types.longlists import LONG_MIN
 from pyraft_fast.worker.words import Words
 
@@ -52,11 +52,6 @@ def plain_key(key: Any) -> Any:
 def key_of(plain: Any) -> Any:
     """The inverse of `plain_key`."""
     return plain if type(plain) is str else thaw(*plain)
-
-
-def shifted(deadline: int | None, ahead_ms: int) -> int | None:
-    """Convert a deadline to another log's clock. A negative one is by the wall clock, and stays."""
-    return deadline if deadline is None or deadline < 0 else max(0, deadline + ahead_ms)
 
 
 # The source
@@ -107,6 +102,8 @@ class Editor(Touched):
         for key in keys:
             if key not in self.followed or key not in store.data or not store.check_ttl(key):
                 self.touch(key)
+            elif store.data.kind(key) is ExpiringHash:
+                self.touch(key)  # a field of its copy may expire before this write arrives
         for key, command in effects_of(SPECS[name], words, keys_of(name, words), result):
             if key not in keys:
                 continue
@@ -246,8 +243,7 @@ def take_parts(main: Store) -> list[bytes]:
 
 
 def _add(key: Any, ahead_ms: int, code: int, plain: Any, store: Store) -> None:
-    if code == STREAM:
-        shift_times(plain, ahead_ms)
+    shift_clock(code, plain, ahead_ms)
     if key not in store.data:
         store.load_item(key, code, plain, None)
         return

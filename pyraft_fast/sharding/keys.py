@@ -25,7 +25,8 @@ def make_route(name: str, table: bytearray) -> Route:
     """Make the route of a command that has keys."""
     keys = SPECS[name].keys
     if SPECS[name].find_keys or keys.count_at or not keys.step:
-        return Route(table, partial(keys_of, name), 0 if keys.first else keys.count_at)
+        is_one_run = not keys.first and keys.count_step == 1
+        return Route(table, partial(keys_of, name), keys.count_at if is_one_run else 0)
     return Route(table, (keys.first, keys.last, keys.step))
 
 

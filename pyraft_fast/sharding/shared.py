@@ -14,12 +14,13 @@ from msgspec import Struct
 from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
-from pyraft_fast.rdb.payload import restore_libraries
+from pyraft_fast.rdb.payload import is_empty, restore_libraries
 from pyraft_fast.sharding.state import ENTRY, Directory
 from pyraft_fast.worker.acl import users
 from pyraft_fast.worker.admin import shared_settings
 from pyraft_fast.worker.commands.functions import do_function
 from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.lua.engine import NEWER_LEVEL
 from pyraft_fast.worker.words import Words, option, raw, text
 
 FUNCTION: Final = "function"
@@ -87,7 +88,9 @@ def _change_functions(node: Any, words: Words) -> Any:
     if verb == "DELETE" and len(words) == 3 and words[2] not in known:
         return True
     if verb == "RESTORE" and words[2:] and [option(word) for word in words[3:]] in ([], ["APPEND"]):
-        codes = restore_libraries(raw(str(words[2])))
+        payload = raw(str(words[2]))
+        is_blank = node.store.level >= NEWER_LEVEL and is_empty(payload)
+        codes = [] if is_blank else restore_libraries(payload)
         if all(text(code) in names for code in codes):
             return True
     return do_function(node, words)

@@ -17,6 +17,7 @@ from pyraft_fast.worker.admin import (
     cluster,
     command,
     config,
+    copies,
     info,
     machine_state,
     memory,
@@ -28,14 +29,12 @@ from pyraft_fast.worker.commands import eviction, once, publishing
 from pyraft_fast.worker.spec import ADMIN, Commands
 from pyraft_fast.worker.words import (
     Words,
-    integer,
 )
 from pyraft_fast.worker.worker import RespProtocol, Worker
 
 COMMANDS: Final = Commands("server")
 
 PONG: Final = Status("PONG")
-NO_VOTE: Final = ("learner", "observer")
 
 
 @COMMANDS.local(
@@ -61,20 +60,6 @@ def do_time(node: Node, words: Words) -> list[str]:
     # This node's own clock, for people and health checks: no log entry ever sees it.
     seconds, nanoseconds = divmod(time.time_ns(), 1_000_000_000)
     return [str(seconds), str(nanoseconds // 1000)]
-
-
-@COMMANDS.local(
-    "WAIT numreplicas timeout", "3.0.0",
-    "Returns how many other nodes have all acknowledged writes.", group="generic", acl="connection",
-    inline=True,
-)  # fmt: skip
-def do_wait(node: Node, words: Words) -> int:
-    """Return how many other nodes must have every acknowledged write: a majority minus one."""
-    integer(words[1])
-    if integer(words[2], "timeout is not an integer or out of range") < 0:
-        raise CommandError("timeout is negative")
-    voters = [m for m in node.info_facts().get("members", []) if m.get("role") not in NO_VOTE]
-    return len(voters) // 2
 
 
 @COMMANDS.local(
@@ -107,8 +92,8 @@ class BaseWorker(Worker):
     def __init__(self, addr: str | None = None) -> None:
         super().__init__(addr)
         for module in (
-            acl, acting, cluster, command, config, eviction, info, machine_state, memory, once,
-            publishing, raft_control, sentinel,
+            acl, acting, cluster, command, config, copies, eviction, info, machine_state, memory,
+            once, publishing, raft_control, sentinel,
         ):  # fmt: skip
             self._add_commands(module.COMMANDS)
         self._add_commands(COMMANDS)

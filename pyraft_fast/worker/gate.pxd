@@ -17,6 +17,7 @@ cdef class Signature:
     cdef public object grows
     cdef public object carried
     cdef public object prepare
+    cdef public object prepare_if
     cdef public Route route
 
 

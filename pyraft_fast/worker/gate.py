@@ -40,6 +40,7 @@ class Signature:
         self.carried: Callable[[Words], tuple[Signature | None, Words]] | None = None
         # Checks the arguments of a write before the log, and completes them in place. It may raise.
         self.prepare: Callable[[list[Any]], None] | None = None
+        self.prepare_if: Callable[[Words], Any] | None = None  # which calls need that, if not all
         self.route: Route | None = None  # with several groups, the quick test of its slot
 
     def follow(self, spec: CommandSpec) -> None:
@@ -178,7 +179,9 @@ class Gate:
                 return WAIT
         if self.is_full and not caller.is_resuming and _may_grow(command, words):
             return out_of_memory()
-        if command.prepare is not None and not (caller.is_queueing or caller.is_resuming):
+        if command.prepare is None or caller.is_queueing or caller.is_resuming:
+            return None
+        if command.prepare_if is None or command.prepare_if(words):
             return _prepare(command, words)
         return None
 

@@ -78,7 +78,7 @@ class CommandSpec:
     most: int = ANY
     source: Source = Source.HANDLER
     level: int = 1  # the agreement level that introduced it
-    level_for: Callable[[Words], int] | None = None  # if some calls need a later one
+    level_for: Callable[[Words], int] | None = None  # a later one for some calls, or else 0
     subcommands: Mapping[str, CommandSpec] = field(default_factory=dict)
 
     # Documentation

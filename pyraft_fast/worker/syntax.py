@@ -31,15 +31,17 @@ class Keys(NamedTuple):
     step: int = 0
     count_at: int = 0
     behind: Callable[[Words], int] | None = None
+    count_step: int = 1  # from one counted key to the next
 
     def of(self, words: Words) -> list[Any]:
         """Return a command's keys. Raises CommandError for an invalid key count."""
         if self.count_at:
             first, count = self.count_at + 1, integer(words[self.count_at])
+            count *= self.count_step
             if not 0 <= count <= len(words) - first:
                 raise CommandError("Invalid arguments specified for command")
             before = words[self.first : self.last + 1] if self.first else []
-            return [*before, *words[first : first + count]]
+            return [*before, *words[first : first + count : self.count_step]]
         if self.behind is not None:
             first = self.behind(words) + 1
             return list(words[first : first + (len(words) - first) // 2])

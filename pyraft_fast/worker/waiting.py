@@ -46,7 +46,9 @@ class Wait:
     - `words` is the command to run again, if it differs from the original.
     """
 
-    __slots__ = ("keys", "otherwise", "revise", "room", "seconds", "share", "takes", "words")
+    __slots__ = (
+        "at_once", "keys", "otherwise", "revise", "room", "seconds", "share", "takes", "words",
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -61,6 +63,7 @@ class Wait:
         self.keys = tuple(dict.fromkeys(keys))
         self.seconds = seconds
         self.otherwise = otherwise
+        self.at_once = otherwise  # the answer inside a transaction
         self.takes = takes
         self.room = room or (elements if takes else anything)
         self.share = share

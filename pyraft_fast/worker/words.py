@@ -27,6 +27,7 @@ SMALL_MAX: Final = 1023  # most counters and indexes are small, so their strings
 SMALL: Final = tuple(map(str, range(SMALL_MAX + 1)))
 _BY_DIGITS: Final = {digits: value for value, digits in enumerate(SMALL)}
 
+NOVALUES: Final = "NOVALUES"
 _SCAN_COUNT: Final = 10
 # The sign and the digits are optional. Bounded repeats keep a very long word from being scanned.
 _CURSOR: Final = re.compile(r"(|([-+]?0{0,20}[0-9]{1,20}))(?=\0|\Z)", re.ASCII)
@@ -196,20 +197,27 @@ def read_cursor(word: Any) -> int:
     return int(found[0] or "0") % 2**64
 
 
-def read_scan(words: Words, at: int, types: bool = False) -> tuple[str, int, str | None]:
-    """(pattern, count, type or None): the options of a SCAN command from word `at` on."""
+def read_scan(words: Words, at: int, extra: str = "") -> tuple[str, int, str | None]:
+    """Read the options of a SCAN command from word `at` on. `extra` may be TYPE or NOVALUES.
+
+    Returns the pattern, the count, and the argument of the extra option or None if it is absent.
+    """
     pattern, count, kind = "*", _SCAN_COUNT, None
-    for place in range(at, len(words), 2):
-        if place + 1 >= len(words):
+    while at < len(words):
+        name = option(words[at])
+        if name == extra == NOVALUES:
+            kind, at = "", at + 1
+            continue
+        if at + 1 >= len(words):
             raise syntax_error()
-        name, value = option(words[place]), words[place + 1]
+        value, at = words[at + 1], at + 2
         if name == "COUNT":
             count = integer(value)
             if count < 1:
                 raise syntax_error()
         elif name == "MATCH":
             pattern = value
-        elif name == "TYPE" and types:
+        elif name == extra == "TYPE":
             kind = str(value).lower()
         else:
             raise syntax_error()

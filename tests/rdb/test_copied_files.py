@@ -15,6 +15,7 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.moving.files import AOF_BASE
 from pyraft_fast.storage.snapshot import MAGIC, Meta, write_snapshot
 from pyraft_fast.worker.commands.once import ANSWERS, SESSIONS
+from pyraft_fast.worker.data.agreement import LEVEL, Agreement
 from tests.rdb.local import LocalTarget
 from tests.rdb.test_files import named
 from tests.worker.fake_node import START_MS
@@ -139,13 +140,17 @@ def test_newer_commands_are_rewritten_or_reported(tmp_path: Path) -> None:
     log = commands(
         "HSETEX h KEEPTTL FIELDS 2 a 2.5 b 1;hgetdel h FIELDS 1 b;set k w ifeq v;msetex 2 x 1 y 2;"
         "xadd s IDMP p 1 MAXLEN = 5 1-1 f v;xadd s 2-1 f v;xdelex s IDS 1 2-1;"
-        "hset e a 1;HPEXPIREAT e 9 FIELDS 1 a;hset e b 1;rename e moved"
+        "hset f a 1 b 2;HPEXPIREAT f 9 FIELDS 1 a;HPEXPIREAT f 4000000000000 FIELDS 1 b;"
+        "xadd e 1-1 a 1;XACKDEL e g IDS 1 1-1;xadd e 2-1 b 1;rename e moved"
     )
-    target = LocalTarget().load(tmp_path / "aof", log)
+    target = LocalTarget()
+    target.node.store.agree(Agreement(LEVEL))
+    target.load(tmp_path / "aof", log)
     assert target.run("mget", "k", "x", "y") == ["w", "1", "2"]
     assert (target.run("hvals", "h"), target.run("xlen", "s")) == (["2.5"], 1)
-    assert list(target.refusals) == [(0, "(HPEXPIREAT)"), (0, "moved")]
+    assert list(target.refusals) == [(0, "(XACKDEL)"), (0, "moved")]
     assert not target.run("exists", "e", "moved")
+    assert target.run("hpexpiretime", "f", "fields", "2", "a", "b") == [-2, 4000000000000]
 
 
 def test_a_backup_gives_its_keys_and_lists_the_rest(tmp_path: Path) -> None:

@@ -37,3 +37,10 @@ def test_deleted_libraries_are_deleted_and_the_clusters_own_are_kept() -> None:
         copier.round()
         assert target.refusals == {}
         assert target.node.store.libraries.known.keys() == {"own", *functions}
+
+
+def test_library_that_cannot_be_loaded_does_not_cost_the_others() -> None:
+    target, codes = LocalTarget(), [library("a", "f"), "#!lua name=b\nnosuch()", library("c", "g")]
+    target.put_functions(dump_libraries(code.encode() for code in codes))
+    assert target.node.store.libraries.known.keys() == {"a", "c"}
+    assert "nosuch" in target.refusals[0, "(functions)"]

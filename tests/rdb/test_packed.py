@@ -96,9 +96,10 @@ def test_newer_forms_are_read_or_named() -> None:
     ):
         lead = b"\xff" * 8 if form == 24 else b""
         assert read(form, lead + b"\x01" + kept) == ({"f": "v"}, "")
-        assert "fields with deadlines" in read(form, lead + b"\x01" + ending)[1]
+        first = (1).to_bytes(len(lead), "little") if lead else b""
+        assert read(form, first + b"\x01" + ending)[0].ends_ms == {"f": 5 if lead else 1}
     assert read(25, b"\0" * 8 + blob(encode_listpack(["f", "v", 0]))) == ({"f": "v"}, "")
-    assert "deadlines" in read(25, b"\0" * 8 + blob(encode_listpack(["f", "v", 2**40])))[1]
+    assert read(25, b"\0" * 8 + blob(encode_listpack(["f", "v", 2**40])))[0].ends_ms == {"f": 2**40}
     module = b"\x81" + b"x" * 8 + b"\x02\x05\x05\x03abc\x04" + b"d" * 8 + b"\x03ffff\x00"
     assert "module" in read(7, module)[1]
 

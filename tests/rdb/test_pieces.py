@@ -8,6 +8,7 @@ import pytest
 
 from pyraft_fast.errors import CommandError, Uncertain
 from pyraft_fast.moving.pieces import PIECE_BYTES, PIECE_WORDS
+from pyraft_fast.rdb.hashes import ExpiringFields
 from pyraft_fast.rdb.payload import dump_value
 from pyraft_fast.worker.commands.dumping import value_of
 from pyraft_fast.worker.data.codes import freeze
@@ -87,3 +88,12 @@ def test_a_refused_rename_is_reported_and_keeps_the_old_value(monkeypatch: Any) 
     target.run("set", "key", "old")
     target.put(0, "key", START_MS + 7, ("hash", VALUES["hash"]))
     assert (target.run("get", "key"), target.refusals) == ("old", {(0, "key"): "refused"})
+
+
+@pytest.mark.parametrize("end_ms", [START_MS - 1, START_MS + 1000])
+def test_fields_get_their_deadlines_after_the_last_piece(end_ms: int) -> None:
+    target, fields = LocalTarget(), VALUES["hash"]
+    target.put(0, "key", 0, ("hash", ExpiringFields(fields.items(), dict.fromkeys(fields, end_ms))))
+    assert not target.refusals
+    left = target.run("hpttl", "key", "fields", "2", "f0", "f10999")
+    assert left == [1000 if end_ms > START_MS else -2] * 2

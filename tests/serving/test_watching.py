@@ -25,9 +25,9 @@ from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, Agreement, Meaning
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.data.watches import EXEC
 from tests.serving.fake import FakeLog, FakeNode, eventually, running, service
-from tests.worker.conftest import redis_client
+from tests.worker.conftest import newer_client, redis_client
 
-__all__ = ["redis_client"]
+__all__ = ["newer_client", "redis_client"]
 
 # Each changes something, or does not count as a change in Redis either.
 CHANGES = [
@@ -36,6 +36,7 @@ CHANGES = [
     "HSET h f {n}", "HDEL h f", "HSETNX h f {n}", "HINCRBY h n 1", "LPUSH l {n}", "LPOP l",
     "LREM l 0 none", "ZADD z {d} a", "ZADD z XX {d} b", "ZREM z a", "ZINCRBY z 1 b", "FLUSHALL",
     "RENAME s t", "COPY s t REPLACE", "SINTERSTORE v u v none", "INCR s", "LINSERT l BEFORE x y",
+    "HSET h f 1", "HINCRBY h n 0", "LSET l 0 1", "RPOPLPUSH l l", "LREM l 9223372036854775807 1",
 ]  # fmt: skip
 LOOKS = ["GET s", "SMEMBERS u", "HGETALL h", "LRANGE l 0 -1", "ZRANGE z 0 -1", "EXISTS s u v w"]
 WATCHES = ["WATCH s", "WATCH u h", "WATCH l z", "WATCH t v", "WATCH w", "WATCH none s s"]
@@ -101,8 +102,9 @@ def scene(dice: random.Random, steps: int, clients: int) -> Iterator[tuple[int, 
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_verdicts_are_those_of_redis(tmp_path: Path, redis_client: Any, seed: int) -> None:
+def test_verdicts_are_those_of_redis(tmp_path: Path, request: Any, seed: int) -> None:
     dice = random.Random(seed)
+    redis_client = request.getfixturevalue("newer_client" if seed == 5 else "redis_client")
     redis_client.flushall()
     port = redis_client.connection_pool.connection_kwargs["port"]
     with (
@@ -110,6 +112,7 @@ def test_verdicts_are_those_of_redis(tmp_path: Path, redis_client: Any, seed: in
         talkers(port, 4) as theirs,
         talkers(node.engine.port, 4) as ours,
     ):
+        ours[0].ask("RAFT.UPGRADE")
         seen = {True: 0, False: 0}
         before: list[Any] = []
         for who, line in scene(dice, 800, 4):

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from pyraft_fast.errors import RaftException
+from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.sharding import chunks, edits
 from pyraft_fast.sharding.codec import encode
 from pyraft_fast.sharding.router import Touched
@@ -141,6 +141,32 @@ def test_a_copy_outlives_its_deadline_while_the_extension_is_on_its_way(groups):
     target.store.begin(target.store.now_ms + 1000)
     finish(source, target)
     assert (target.run("hlen {a}H0"), target.run("pttl {a}H0")) == (120, 4000)
+
+
+def test_a_field_outlives_its_deadline_while_the_extension_is_on_its_way(groups):
+    source, target = groups
+    fill(source)
+    source.run("hset {a}H0 kept 1 dated 2")
+    source.run("hpexpire {a}H0 10 fields 1 kept")
+    source.run("hpexpireat {a}H0 4000000000000 fields 1 dated")
+    while send(source, target):
+        pass
+    source.run("hincrby {a}H0 kept 1")
+    source.run("hpexpire {a}H0 5000 fields 1 kept")
+    target.store.begin(target.store.now_ms + 1000)
+    finish(source, target)
+    assert (target.run("hget {a}H0 kept"), target.run("hpttl {a}H0 fields 1 kept")) == ("2", [4000])
+    assert target.run("hpexpiretime {a}H0 fields 1 dated") == [4000000000000]
+    target.store.begin(target.store.now_ms + 4000)
+    assert "kept" not in target.store.data["{a}H0"]
+
+
+def test_fields_that_expire_do_not_move_to_an_older_group(groups):
+    source = groups[0]
+    source.router.touched = Touched()
+    source.run("hsetex {a}h ex 100 fields 1 f v")
+    with pytest.raises(CommandError, match=r"send RAFT\.UPGRADE"):
+        source.changes()
 
 
 def test_a_key_that_expires_during_the_freeze_does_not_live_on(groups):

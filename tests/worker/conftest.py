@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import socket
 import subprocess
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -31,7 +33,23 @@ def redis_client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     program = shutil.which("redis-server")
     if program is None:
         pytest.fail("redis-server is not installed (Debian: apt-get install redis-server)")
-    port, folder = _free_port(), tmp_path_factory.mktemp("redis")
+    yield from _serving(program, tmp_path_factory.mktemp("redis"))
+
+
+@pytest.fixture(scope="session")
+def newer_client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
+    """Valkey 9.1 or later, which conda-forge has. NEWER_SERVER may name Redis 8.4 instead."""
+    program = os.environ.get("NEWER_SERVER") or shutil.which("valkey-server")
+    if program is None:
+        pytest.skip("valkey-server is not installed")
+    for client in _serving(program, tmp_path_factory.mktemp("newer")):
+        if not client.command_list(pattern="msetex"):
+            pytest.skip(f"{program} is too old")
+        yield client
+
+
+def _serving(program: str, folder: Path) -> Iterator[Any]:
+    port = _free_port()
     options = ["--port", str(port), "--bind", "127.0.0.1", "--save", ""]
     options += ["--appendonly", "no"]
     process = subprocess.Popen(

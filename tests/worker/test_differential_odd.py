@@ -225,6 +225,8 @@ def test_odd_commands_get_the_replies_of_redis(server: tuple[Server, int], seed:
     history: list[Command] = []
     for turn in range(TURNS):
         words = oddity.command()
+        if words[0].lower() in ("zrank", "zrevrank"):
+            del words[3:]  # Redis 7.2 gave them an option
         history.append(words)
         node.clock_ms = time.time_ns() // 1_000_000
         wanted = compared(words, theirs.ask(words))

@@ -18,6 +18,7 @@ from pyraft_fast.read_level import parse_level
 from pyraft_fast.serving.clients import (
     exporting,
     monitoring,
+    replicas,
     subscribing,
     tracking,
     tracking_commands,
@@ -30,6 +31,7 @@ from pyraft_fast.serving.replica.row import NOWHERE
 from pyraft_fast.sharding.commands import COMMANDS as LINKS
 from pyraft_fast.worker import base_worker
 from pyraft_fast.worker.acl.commands import COMMANDS as ACL
+from pyraft_fast.worker.admin import copies
 from pyraft_fast.worker.admin.info import REDIS_VERSION
 from pyraft_fast.worker.admin.passwords import authenticate, greet, is_plain, valid_name
 from pyraft_fast.worker.data.databases import database_at
@@ -49,6 +51,9 @@ OK: Final = Status("OK")
 COMMANDS: Final = Commands("connection")
 for _name in ("ping", "echo", "readonly", "readwrite"):  # these can run out of order
     COMMANDS[_name] = base_worker.COMMANDS[_name]
+
+for _name, _spec in copies.COMMANDS.items():
+    COMMANDS[_name] = replace(_spec, function=replicas.wait)
 
 COMMANDS.update(subscribing.COMMANDS)
 COMMANDS.update(monitoring.COMMANDS)

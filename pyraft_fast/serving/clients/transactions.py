@@ -24,14 +24,24 @@ from pyraft_fast.errors import (
     RaftException,
     TryAgain,
 )
-from pyraft_fast.limits import COMMAND_BYTES_MAX, REPLY_BYTES_MAX, TRANSACTION_COMMANDS_MAX
+from pyraft_fast.limits import (
+    COMMAND_BYTES_MAX,
+    REPLY_BYTES_MAX,
+    TRANSACTION_COMMANDS_MAX,
+    TRANSACTION_STEPS_MAX,
+)
 from pyraft_fast.protocol.replies import Status
+from pyraft_fast.serving.clients.parked import Parked
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
 from pyraft_fast.sharding.router import Router
 from pyraft_fast.worker.commands.once import NAME as ONCE
+from pyraft_fast.worker.data.databases import database_at, inside
 from pyraft_fast.worker.gate import WAIT
+from pyraft_fast.worker.lua.costs import COMMAND_STEPS_MAX
+from pyraft_fast.worker.spec import CommandSpec
 from pyraft_fast.worker.waiting import Wait
+from pyraft_fast.worker.words import arity_error, subcommand_error
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.connection import Connection
@@ -54,6 +64,7 @@ class Transaction(Origin):
         self.level = connection.level
         self.offset = connection.offset  # of the database that the next command works in
         self.commands: list[tuple[Row, list[str]]] = []
+        self._costly: list[tuple[Row, list[str]]] = []  # those whose work depends on the data
         self.is_broken = False  # a command was refused, so EXEC is, too
         self._nbytes = 0
         self._answered = 0  # of the commands; `out` has their answers
@@ -84,13 +95,15 @@ class Transaction(Origin):
         function, connection = row.function, self.connection
         if row.name == ONCE:
             raise CommandError("RAFT.ONCE carries one write, and is not for transactions")
+        if row.spec.subcommands:
+            _check_subcommand(row.spec, words)
         if row.name == SELECT and row.connection:
             row = self._select(row, words)
         elif not (row.write or row.read):
             if not (row.at_once or row.spec.chosen_by(words).inline):
                 raise CommandError("Command not allowed inside a transaction")
             subject = connection if row.connection else connection.front.host
-            row = row.as_read(lambda _, words: function(subject, words))
+            row = row.as_read(lambda _, words: _at_once(function(subject, words)))
         self._nbytes += sum(map(len, words))
         if len(self.commands) >= TRANSACTION_COMMANDS_MAX or self._nbytes > COMMAND_BYTES_MAX:
             raise CommandError(
@@ -98,6 +111,8 @@ class Transaction(Origin):
                 f"{COMMAND_BYTES_MAX:,} bytes"
             )
         self.commands.append((row, words))
+        if row.spec.price is not None:
+            self._costly.append((row, words))
 
     def _select(self, row: Row, words: list[str]) -> Row:
         """A queued SELECT applies to later queued commands at once, and to the client at EXEC."""
@@ -165,6 +180,11 @@ class Transaction(Origin):
                 self.slot, self._all_have_keys = front.rows.router.common_slot(self.commands)
             except CrossSlot as error:
                 return error
+        if len(self._costly) > 1 and _steps_of(self._costly, front.host) > TRANSACTION_STEPS_MAX:
+            return ExecAbort(
+                "Transaction discarded because of: its commands would hold up the cluster for too "
+                "long; send them in several transactions"
+            )
         return front.gate.unavailable()
 
     def deliver(self, value: Any, source: Any) -> None:
@@ -188,7 +208,7 @@ class Transaction(Origin):
         row, begin = self.commands[self._answered][0], len(self.out)
         self._answered += 1
         if isinstance(value, Wait):
-            value = value.otherwise
+            value = value.at_once
         encode_into(self.out, value, self.connection.proto, row)
         if len(self.out) > REPLY_BYTES_MAX:
             del self.out[begin:]
@@ -215,6 +235,37 @@ class Transaction(Origin):
         if self._instead is not None or self.connection.mute:
             return self._instead
         return {"bypass": b"*%d\r\n" % self._answered + self.out}
+
+
+def _check_subcommand(spec: CommandSpec, words: list[str]) -> None:
+    """Raise the errors that Redis finds before it queues a subcommand."""
+    chosen = spec.chosen_by(words)
+    if spec.is_built_in and len(words) > 1:
+        if chosen is spec:
+            raise subcommand_error(spec.name, words[1])
+        if len(words) < abs(chosen.arity) or 0 < chosen.arity < len(words):
+            raise arity_error(chosen.name)
+
+
+def _at_once(value: Any) -> Any:
+    """No command waits inside a transaction."""
+    if not isinstance(value, Parked):
+        return value
+    value.leave(value.otherwise)
+    return value.otherwise
+
+
+def _steps_of(commands: list[tuple[Row, list[str]]], host: Any) -> int:
+    """Estimate the work of commands from the present data, with the prices of scripts.
+
+    Those for pages and areas are far too high as long as the reply is unknown.
+    """
+    steps = 0
+    for row, words in commands:
+        spec, context = row.spec, inside(host, database_at(row.offset))
+        if spec.price is not None and not spec.pages and spec.group != "geo":
+            steps += min(spec.price(context, words, None), COMMAND_STEPS_MAX)
+    return steps
 
 
 def _as_one(reads: list[tuple[Row, list[str]]], router: Router, slot: int | None) -> Row:

@@ -26,9 +26,8 @@ from pyraft_fast.storage import legacy, names, snapshot
 from pyraft_fast.storage.disk import OS_DISK, failed
 from pyraft_fast.storage.segments import is_blank
 from pyraft_fast.worker.data.agreement import Agreement, read_agreement
-from pyraft_fast.worker.data.codes import STREAM, TREE, WATCH, freeze, thaw
+from pyraft_fast.worker.data.codes import TREE, WATCH, freeze, shift_clock, thaw
 from pyraft_fast.worker.data.counters import advance_counters
-from pyraft_fast.worker.data.stream_codes import shift_times
 from pyraft_fast.worker.types import RedisList
 
 _TOP_BYTES: Final = 4096
@@ -119,8 +118,7 @@ def _by_the_wall(items: Items, shift_ms: int) -> Items:
             continue
         if deadline is not None:
             deadline = deadline + shift_ms if deadline >= 0 else -deadline
-        if code == STREAM and shift_ms:
-            shift_times(plain, shift_ms)
+        shift_clock(code, plain, shift_ms)
         yield key, code, plain, deadline
 
 

@@ -92,7 +92,7 @@ class Rows:
         version = self.version
         low = name.lower()
         row = self._connection.get(low)
-        if row is None or (row.spec.gives_way and self._spec(0, low) is not None):
+        if row is None or (row.spec.gives_way and self._is_replaced(low)):
             row = self.find_at(offset, name)
         if row is not None and row.refusal is None:
             self._cache(self.known_at(offset), name, row, version)
@@ -104,9 +104,12 @@ class Rows:
 
     def hidden(self) -> list[str]:
         """List the program's handlers that are shadowed by connection commands."""
-        names = sorted(name for name, row in self._connection.items() if not row.spec.gives_way)
-        specs = filter(None, (self._spec(0, name) for name in names))
-        return [spec.name for spec in specs if spec.source is not Source.BUILT_IN]
+        names = (name for name, row in self._connection.items() if not row.spec.gives_way)
+        return sorted(filter(self._is_replaced, names))
+
+    def _is_replaced(self, name: str) -> bool:
+        spec = self._spec(0, name)
+        return spec is not None and spec.source is not Source.BUILT_IN
 
     def find_at(self, offset: int, name: Any) -> Row | None:
         """Look up a new call in one worker's table."""
@@ -158,6 +161,7 @@ class Rows:
             row.weigh_least, row.prepare = spec.weigh_least, spec.prepare
             if spec.level_for is not None and self._host.store.level < agreement.LEVEL:
                 row.prepare = partial(self._need_level, spec.name, spec.level_for)
+                row.prepare_if = spec.level_for
             if spec.grows is not False:
                 row.grows = partial(may_grow, spec, self._host)
         if spec.is_blocking:

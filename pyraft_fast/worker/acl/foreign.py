@@ -9,9 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 _NAMES: Final = """
-asking commandlog delex delifeq digest failover hexpire hexpireat hexpiretime hgetdel hgetex
-hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl migrate msetex pfdebug pfselftest psync
-replicaof slaveof waitaof xackdel xdelex
+commandlog digest failover migrate pfdebug pfselftest psync replicaof slaveof xackdel xdelex
 vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim
 client|capa client|import-source latency|graph script|debug script|show
 cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|count-failure-reports

@@ -83,7 +83,7 @@ _RAFT_LINES: Final = {
     "digests_agreed": "digests_agreed",
     "digests_agreed_by_all": "digests_agreed_by_all",
 }
-REDIS_VERSION: Final = "7.0.15"  # the version that our replies and errors are tested against
+REDIS_VERSION: Final = "7.4.0"  # clients decide by it which commands they send
 SYSTEM_BYTES: Final = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
 DOWN_MS: Final = 5000  # of silence; nodes hear from each other every second
 Facts = Mapping[str, Any]

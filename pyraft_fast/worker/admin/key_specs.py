@@ -44,7 +44,7 @@ def key_specs(spec: CommandSpec) -> list[Map]:
     elif keys.first:
         searches.append(_range(keys.first, keys.last, keys.step))
     if keys.count_at:
-        counted = _search("keynum", keynumidx=0, firstkey=1, keystep=1)
+        counted = _search("keynum", keynumidx=0, firstkey=1, keystep=keys.count_step)
         searches.append((_search("index", index=keys.count_at), counted))
     if keys.behind is not None:
         start = 4 if spec.name == "xreadgroup" else 1

@@ -9,6 +9,7 @@ from pyraft_fast.worker.commands import (
     dumping,
     expiry,
     geo,
+    hash_fields,
     hashes,
     hyperloglog,
     keys,
@@ -31,5 +32,5 @@ from pyraft_fast.worker.commands import (
 MODULES: Final = (
     strings, bits, keys, dumping, expiry, hashes, lists, sets, zsets, zrange, zcombine, popping,
     tree, subsequence, sorting, hyperloglog, geo, streams, stream_groups,
-    stream_reads, stream_info,
+    stream_reads, stream_info, hash_fields,
 )  # fmt: skip

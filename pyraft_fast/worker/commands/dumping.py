@@ -13,14 +13,24 @@ from pyraft_fast.errors import BadPayload, BusyKey, CommandError, WrongType
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.rdb.files import Entry, Key, Library
+from pyraft_fast.rdb.hashes import ExpiringFields
 from pyraft_fast.rdb.payload import dump_value, refuse_newer, restore_value, seal, sealed_pieces
-from pyraft_fast.rdb.values import HASH, LIST, SET, SORTED_SET, STREAM, STRING, Value
+from pyraft_fast.rdb.values import (
+    EXPIRING_FORMS,
+    HASH,
+    LIST,
+    SET,
+    SORTED_SET,
+    STREAM,
+    STRING,
+    Value,
+)
 from pyraft_fast.rdb.writing import write_stream
 from pyraft_fast.worker.commands.keys import type_name
 from pyraft_fast.worker.commands.strings import shown
-from pyraft_fast.worker.data import codes
+from pyraft_fast.worker.data import codes, field_expiry
 from pyraft_fast.worker.data.store import Context, Store
-from pyraft_fast.worker.data.stream_codes import freeze_head, shift_times
+from pyraft_fast.worker.data.stream_codes import freeze_head
 from pyraft_fast.worker.lua import costs
 from pyraft_fast.worker.notifications import events
 from pyraft_fast.worker.spec import LINEAR, Commands
@@ -39,11 +49,13 @@ FREQUENCY_MAX: Final = 255
 NEWER_FORMATS_LEVEL: Final = 3  # from this agreement level on, all nodes read Redis 8.6 and later
 
 
-def value_of(code: int, plain: Any) -> Value:
+def value_of(code: int, plain: Any, shift_ms: int = 0) -> Value:
     """Convert the result of `codes.freeze` to an `rdb` value. Raises CommandError."""
     try:
         if code == codes.HASH:
             return HASH, {shown(field): shown(text) for field, text in plain.items()}
+        if code == codes.EXPIRING_HASH:
+            return HASH, _expiring_fields(plain, shift_ms)
         if code in (codes.LIST, codes.SET) or (type(plain) is list and code == codes.PLAIN):
             return SET if code == codes.SET else LIST, [shown(item) for item in plain]
         if code == codes.PLAIN:
@@ -55,6 +67,28 @@ def value_of(code: int, plain: Any) -> Value:
     if code == codes.STREAM:
         return STREAM, plain
     raise CommandError("it is of a type that Redis does not have")
+
+
+def _expiring_fields(flat: list[Any], shift_ms: int) -> dict[str, str]:
+    names = list(map(shown, flat[::3]))
+    pairs = zip(names, map(shown, flat[1::3]), strict=True)
+    deadlines = zip(names, flat[2::3], strict=True)
+    ends_ms = {name: _by_the_wall(one, shift_ms) for name, one in deadlines if one is not None}
+    return ExpiringFields(pairs, ends_ms) if ends_ms else dict(pairs)
+
+
+def _by_the_wall(deadline: int, shift_ms: int) -> int:
+    return deadline + shift_ms if deadline >= 0 else -deadline
+
+
+def frozen(value: Value) -> tuple[int, Any]:
+    """The inverse of `value_of`."""
+    kind, plain = value
+    if not isinstance(plain, ExpiringFields):
+        return CODES[kind], plain
+    deadlines = {field: -end_ms for field, end_ms in plain.ends_ms.items()}
+    triples = ((field, text, deadlines.get(field)) for field, text in plain.items())
+    return codes.EXPIRING_HASH, [part for triple in triples for part in triple]
 
 
 def rdb_entries(items: Iterable[Any], shift_ms: int) -> Iterator[Entry]:
@@ -70,11 +104,11 @@ def rdb_entries(items: Iterable[Any], shift_ms: int) -> Iterator[Entry]:
             yield Library(plain[0])
         elif isinstance(database, int) and code != codes.ABSENT and code not in codes.KEYLESS:
             if deadline is not None:
-                deadline = deadline + shift_ms if deadline >= 0 else -deadline
+                deadline = _by_the_wall(deadline, shift_ms)
             if code == codes.STREAM:
-                shift_times(plain, shift_ms)
+                codes.shift_clock(code, plain, shift_ms)
             try:
-                yield Key(database, str(key), deadline, value_of(code, plain), "")
+                yield Key(database, str(key), deadline, value_of(code, plain, shift_ms), "")
             except CommandError as error:
                 yield Key(database, str(key), deadline, (STRING, ""), str(error))
 
@@ -103,7 +137,7 @@ def do_dump(context: Context, words: Words) -> bytes | Future | None:
     try:
         if isinstance(value, TreeNode):
             raise CommandError("Redis has no trees")
-        return dump_value(value_of(*codes.freeze(value)), store.shift_ms)
+        return dump_value(value_of(*codes.freeze(value), store.shift_ms), store.shift_ms)
     except CommandError as error:
         raise CommandError(f"this {type_name(value)} cannot be dumped: {error}") from None
 
@@ -130,15 +164,19 @@ RESTORE_WORDS: Final = (
 )
 
 
+def _level_for(words: Words) -> int:
+    return field_expiry.LEVEL if ord(str(words[3])[:1] or "0") in EXPIRING_FORMS else 0
+
+
 @COMMANDS.write(
     f"RESTORE-ASKING {RESTORE_WORDS}", "3.0.0", "As RESTORE; nodes of a cluster send it.", level=2,
     acl="keyspace write dangerous", key_flags="OW update", complexity=LINEAR,
-    price=costs.all_elements(40), events=events.restored,
+    price=costs.all_elements(40), events=events.restored, level_for=_level_for,
 )  # fmt: skip
 @COMMANDS.write(
     f"RESTORE {RESTORE_WORDS}", "2.6.0", "Sets a key from a payload of DUMP.", level=2,
     acl="keyspace write dangerous", key_flags="OW update", complexity=LINEAR,
-    price=costs.all_elements(40), events=events.restored,
+    price=costs.all_elements(40), events=events.restored, level_for=_level_for,
 )  # fmt: skip
 def do_restore(context: Context, words: Words) -> Status:
     store = context.store
@@ -153,16 +191,16 @@ def do_restore(context: Context, words: Words) -> Status:
     try:
         if store.level < NEWER_FORMATS_LEVEL:
             refuse_newer(payload)
-        kind, plain = restore_value(payload, store.shift_ms)
+        code, plain = frozen(restore_value(payload, store.shift_ms))
     except BadPayload:
         raise CommandError("Bad data format") from None
+    if code == codes.EXPIRING_HASH and store.level < field_expiry.LEVEL:
+        raise CommandError("Bad data format: it has fields with deadlines, which are not supported")
     deadline = -ttl_ms if "ABSTTL" in options else store.now_ms + ttl_ms
     if ttl_ms and store.is_due(deadline):
         store.delete(key)
         return Status("OK")
-    store.put(key, codes.thaw(CODES[kind], plain))
-    if ttl_ms:
-        store.set_deadline(key, deadline)
+    store.put_whole(key, codes.thaw(code, plain), deadline if ttl_ms else None)
     return Status("OK")
 
 

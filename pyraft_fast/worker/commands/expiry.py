@@ -11,12 +11,13 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.worker import effects
-from pyraft_fast.worker.data.store import Context, Store
+from pyraft_fast.worker.data.store import PAST_LEVEL, Context, Store
 from pyraft_fast.worker.notifications import events
 from pyraft_fast.worker.spec import Commands
 from pyraft_fast.worker.words import INT64_MAX, INT64_MIN, Words, cited, integer, is_int64, option
 
 COMMANDS: Final = Commands("generic")
+TIME_UNITS: Final = frozenset({"EX", "PX", "EXAT", "PXAT"})
 
 
 def deadline_of(store: Store, word: Any, unit: str, name: str) -> int:
@@ -39,6 +40,8 @@ def _absolute(store: Store, value: int, unit: str, name: str) -> int:
         value *= 1000
     if unit in ("EX", "PX"):
         value += store.now_ms
+    if INT64_MIN <= value < 0 and store.level >= PAST_LEVEL:
+        return 0  # the sign would be taken for the choice of a clock
     if value == INT64_MIN or not is_int64(value):
         raise _invalid(name)
     return -value if unit in ("EXAT", "PXAT") and store.level > 1 else value

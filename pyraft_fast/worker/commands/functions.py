@@ -11,13 +11,14 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError, NotBusy, RaftException
 from pyraft_fast.protocol.replies import Map, Status
-from pyraft_fast.rdb.payload import dump_libraries, restore_libraries
+from pyraft_fast.rdb.payload import dump_libraries, is_empty, restore_libraries
 from pyraft_fast.worker import growth
 from pyraft_fast.worker.acl.user import User
 from pyraft_fast.worker.commands.dumping import NEWER_FORMATS_LEVEL
 from pyraft_fast.worker.commands.scripts import run, sha_of
 from pyraft_fast.worker.data.libraries import Function, Libraries, Library
 from pyraft_fast.worker.data.store import Context
+from pyraft_fast.worker.lua.engine import NEWER_LEVEL
 from pyraft_fast.worker.spec import Commands, sub
 from pyraft_fast.worker.types import RedisSet
 from pyraft_fast.worker.words import (
@@ -224,7 +225,9 @@ def _restore(context: Context, words: Words) -> None:
         raise CommandError(
             "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."
         )
-    codes = restore_libraries(raw(str(words[2])), context.store.level >= NEWER_FORMATS_LEVEL)
+    payload, level = raw(str(words[2])), context.store.level
+    is_blank = level >= NEWER_LEVEL and is_empty(payload)
+    codes = [] if is_blank else restore_libraries(payload, level >= NEWER_FORMATS_LEVEL)
     together = Libraries()
     if policy != "FLUSH":
         together.take(context.store.libraries)

@@ -1,7 +1,8 @@
 """Hash commands. A hash is a plain dict, so the dicts that handlers store are hashes too.
 
 Fields keep their insertion order, which HRANDFIELD relies on inside writes. Tree nodes are a dict
-subclass and are refused. Removing the last field removes the key.
+subclass and are refused. Removing the last field removes the key. A hash whose fields have
+deadlines is another subclass; see `hash_fields`.
 """
 
 from __future__ import annotations
@@ -13,14 +14,15 @@ from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.worker.commands import longdouble
 from pyraft_fast.worker.commands.picks import pick_key, pick_keys
 from pyraft_fast.worker.commands.strings import is_string, shown
-from pyraft_fast.worker.data.store import Context, Key, Store
+from pyraft_fast.worker.data.store import Context, Store
 from pyraft_fast.worker.idle import has_none
 from pyraft_fast.worker.lua import costs
 from pyraft_fast.worker.notifications import events
 from pyraft_fast.worker.spec import ITERATION, Commands
-from pyraft_fast.worker.types import FlatMap, Pairs, TreeNode
+from pyraft_fast.worker.types import ExpiringHash, FlatMap, Pairs, TreeNode
 from pyraft_fast.worker.words import (
     INT64_MAX,
+    NOVALUES,
     OUT_OF_RANGE,
     Words,
     arity_error,
@@ -37,7 +39,7 @@ from pyraft_fast.worker.words import (
 COMMANDS: Final = Commands("hash")
 
 
-def _hash(value: Any) -> dict[Any, Any]:
+def hash_of(value: Any) -> dict[Any, Any]:
     """`value` as a hash; an empty one for None. Raises WrongType."""
     if type(value) is dict:
         return value
@@ -48,13 +50,32 @@ def _hash(value: Any) -> dict[Any, Any]:
     raise WrongType
 
 
-def _made(store: Store, key: Key) -> dict[Any, Any]:
+def _visible(store: Store, words: Words) -> dict[Any, Any]:
+    """The hash that a read names, without expired fields. Further words are the fields it needs."""
+    value = store.find(words[1])
+    if type(value) is dict:
+        return value
+    if type(value) is ExpiringHash:
+        return store.fields.visible(value, words[2:] or None)
+    return hash_of(value)
+
+
+def _writable(store: Store, value: Any, words: Words, step: int) -> dict[Any, Any]:
+    """The fetched hash of a write. Every `step`th word after the key is a field."""
+    if type(value) is dict:
+        return value
+    if type(value) is ExpiringHash:
+        store.fields.drop_due(words[1], value, words[2::step])
+    return hash_of(value)
+
+
+def _made(store: Store, words: Words) -> dict[Any, Any]:
     """The hash that is about to get a field, created if the key is missing."""
-    value = store.find_for_write(key)
+    value = store.find_for_write(words[1])
     if value is None:
         value = {}
-        store.data[key] = value
-    return value if type(value) is dict else _hash(value)
+        store.data[words[1]] = value
+    return _writable(store, value, words, 2)
 
 
 @COMMANDS.write(
@@ -74,7 +95,10 @@ def do_hset(context: Context, words: Words) -> int:
         value = store.data[key] = dict(zip(words[2::2], words[3::2], strict=True))
         return len(value)
     if type(value) is not dict:
-        value = _hash(value)
+        value = _writable(store, value, words, 2)
+        if type(value) is ExpiringHash:
+            value.persist(words[2::2])
+    store.touch(key)
     before = len(value)
     if size == 4:
         value[words[2]] = words[3]
@@ -93,8 +117,7 @@ def do_hmset(context: Context, words: Words) -> bool:
 
 
 def _has_field(context: Context, words: Words) -> Any:
-    value = context.store.find(words[1])
-    return NotImplemented if value is None or words[2] not in _hash(value) else 0
+    return 0 if words[2] in _visible(context.store, words[:3]) else NotImplemented
 
 
 @COMMANDS.write(
@@ -102,7 +125,7 @@ def _has_field(context: Context, words: Words) -> Any:
     fast=True, key_flags="RW insert", repeatable=True, events=events.if_counted("hset"),
 )  # fmt: skip
 def do_hsetnx(context: Context, words: Words) -> int:
-    value = _made(context.store, words[1])
+    value = _made(context.store, words)
     if words[2] in value:
         return 0
     value[words[2]] = words[3]
@@ -111,52 +134,53 @@ def do_hsetnx(context: Context, words: Words) -> int:
 
 @COMMANDS.read("HGET key field", "2.0.0", "Returns the value of a field.", fast=True)
 def do_hget(context: Context, words: Words) -> Any:
-    return _hash(context.store.find(words[1])).get(words[2])
+    return _visible(context.store, words).get(words[2])
 
 
 @COMMANDS.read("HMGET key field ...", "2.0.0", "Returns the values of fields.", fast=True)
 def do_hmget(context: Context, words: Words) -> list[Any]:
-    get = _hash(context.store.find(words[1])).get
+    get = _visible(context.store, words).get
     return [get(field) for field in words[2:]]
 
 
 @COMMANDS.read("HGETALL key", "2.0.0", "Returns all fields and values.")
 def do_hgetall(context: Context, words: Words) -> FlatMap:
-    return FlatMap(_hash(context.store.find(words[1])).items())
+    return FlatMap(_visible(context.store, words).items())
 
 
 @COMMANDS.read("HKEYS key", "2.0.0", "Returns all fields of a hash.")
 def do_hkeys(context: Context, words: Words) -> list[Any]:
-    return list(_hash(context.store.find(words[1])))
+    return list(_visible(context.store, words))
 
 
 @COMMANDS.read("HVALS key", "2.0.0", "Returns all values of a hash.")
 def do_hvals(context: Context, words: Words) -> list[Any]:
-    return list(_hash(context.store.find(words[1])).values())
+    return list(_visible(context.store, words).values())
 
 
 @COMMANDS.read("HLEN key", "2.0.0", "Counts the fields of a hash.", access="", fast=True)
 def do_hlen(context: Context, words: Words) -> int:
-    return len(_hash(context.store.find(words[1])))
+    value = hash_of(context.store.find(words[1]))
+    return len(value) - (len(context.store.fields.due(value)) if type(value) is ExpiringHash else 0)
 
 
 @COMMANDS.read(
     "HEXISTS key field", "2.0.0", "Tells whether a hash has a field.", access="", fast=True
 )
 def do_hexists(context: Context, words: Words) -> int:
-    return 1 if words[2] in _hash(context.store.find(words[1])) else 0
+    return 1 if words[2] in _visible(context.store, words) else 0
 
 
 @COMMANDS.read(
     "HSTRLEN key field", "3.2.0", "Counts the bytes of a field's value.", access="", fast=True
 )
 def do_hstrlen(context: Context, words: Words) -> int:
-    value = _hash(context.store.find(words[1])).get(words[2])
+    value = _visible(context.store, words).get(words[2])
     return 0 if value is None else StringView(shown(value)).size
 
 
 @COMMANDS.write(
-    "HDEL key field ...", "2.0.0", "Removes fields of a hash.", idle=has_none(_hash), grows=False,
+    "HDEL key field ...", "2.0.0", "Removes fields of a hash.", idle=has_none(hash_of), grows=False,
     fast=True, key_flags="RW delete", repeatable=True, events=events.if_counted("hdel"),
 )  # fmt: skip
 def do_hdel(context: Context, words: Words) -> int:
@@ -164,7 +188,7 @@ def do_hdel(context: Context, words: Words) -> int:
     value = store.find_for_write(words[1])
     if value is None:
         return 0
-    fields = _hash(value)
+    fields = _writable(store, value, words, 1)
     before = len(fields)
     for field in words[2:]:
         fields.pop(field, None)
@@ -175,7 +199,7 @@ def do_hdel(context: Context, words: Words) -> int:
 
 def _number_at(store: Store, words: Words) -> Any:
     """The value that HINCRBY adds to, or "0" if it is missing. Does not create the hash."""
-    value = _hash(store.find_for_write(words[1])).get(words[2], "0")
+    value = _writable(store, store.find_for_write(words[1]), words, 2).get(words[2], "0")
     return shown(value) if is_string(value) else value
 
 
@@ -188,7 +212,8 @@ def do_hincrby(context: Context, words: Words) -> int:
     value = integer(_number_at(context.store, words), "hash value is not an integer") + amount
     if not is_int64(value):
         raise CommandError("increment or decrement would overflow")
-    _made(context.store, words[1])[words[2]] = str(value)
+    _made(context.store, words)[words[2]] = str(value)
+    context.store.touch(words[1])
     return value
 
 
@@ -200,23 +225,28 @@ def do_hincrbyfloat(context: Context, words: Words) -> str:
     amount = longdouble.parse(words[3], infinite="value is NaN or Infinity")
     old = longdouble.parse(_number_at(context.store, words), "hash value is not a float")
     value = longdouble.show(longdouble.rounded(old + amount))
-    _made(context.store, words[1])[words[2]] = value
+    _made(context.store, words)[words[2]] = value
+    context.store.touch(words[1])
     return value
 
 
 @COMMANDS.read(
-    "HSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over a hash.", pages=True,
-    complexity=ITERATION, price=costs.page,
+    "HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "2.8.0",
+    "Iterates over a hash.", pages=True, complexity=ITERATION, price=costs.page,
 )  # fmt: skip
 def do_hscan(context: Context, words: Words) -> list[Any]:
     store = context.store
     cursor = read_cursor(words[2])
-    value = _hash(store.find(words[1]))
+    value = hash_of(store.find(words[1]))
     if not value:
         return ["0", []]
-    pattern, count, _ = read_scan(words, 3)
+    pattern, count, extra = read_scan(words, 3, NOVALUES if store.allows(4) else "")
     after, fields = store.scans.elements(words[1], value, cursor, count)
     matches = glob(pattern)
+    if type(value) is ExpiringHash:
+        fields = [field for field in fields if not store.fields.is_due(value, field)]
+    if extra is not None:
+        return [str(after), [field for field in fields if matches(field)]]
     reply: list[Any] = []
     for field in fields:
         if matches(field):
@@ -234,7 +264,7 @@ def do_hrandfield(context: Context, words: Words) -> Any:
         raise syntax_error()
     if len(words) == 4 and abs(count) > INT64_MAX // 2:
         raise CommandError(OUT_OF_RANGE)
-    value = _hash(context.store.find(words[1]))
+    value = _visible(context.store, words[:2])
     if len(words) == 2:
         return pick_key(context, value) if value else None
     fields = pick_keys(context, value, count)

@@ -149,9 +149,7 @@ def _rename(store: Store, old: Key, new: Key, replace: bool) -> bool:
         return False
     deadline = store.deadlines.get(old)
     store.delete(old)
-    store.put(new, value)
-    if deadline is not None:
-        store.set_deadline(new, deadline)
+    store.put_whole(new, value, deadline)
     return True
 
 
@@ -175,7 +173,7 @@ def do_copy(context: Context, words: Words) -> int:
         at += 1
     if words[1] == words[2] and number == store.number:
         raise _same()
-    value = store.find_for_write(words[1])
+    value = store.find_source(words[1])
     if value is None:
         return 0
     deadline = store.deadlines.get(words[1])
@@ -196,9 +194,7 @@ def _give(
     """Set a key and its deadline. Returns False if the key exists and `replace` is not set."""
     if store.has_for_write(key) and not replace:
         return False
-    store.put(key, make())
-    if deadline is not None:
-        store.set_deadline(key, deadline)
+    store.put_whole(key, make(), deadline)
     return True
 
 
@@ -271,7 +267,7 @@ def do_flushall(context: Context, words: Words) -> bool:
 def do_scan(context: Context, words: Words) -> list[Any]:
     store = context.store
     cursor = read_cursor(words[1])
-    pattern, count, kind = read_scan(words, 2, types=True)
+    pattern, count, kind = read_scan(words, 2, "TYPE")
     after, keys = store.scans.keys(cursor, count)
     if pattern != "*":
         matches = glob(pattern)

@@ -231,6 +231,7 @@ def do_lset(context: Context, words: Words) -> bool:
     if not -len(value) <= index < len(value):
         raise CommandError("index out of range")
     value[index] = words[3]
+    context.store.touch(words[1])
     return True
 
 
@@ -247,7 +248,7 @@ def _places(value: Any, wanted: Any, most: int, looked: int, backwards: bool) ->
 )  # fmt: skip
 def do_lrem(context: Context, words: Words) -> int:
     store, key, element = context.store, words[1], words[3]
-    count = integer(words[2])
+    count = count_of(words[2]) if context.store.level >= 4 else integer(words[2])
     value = _list(store.find_for_write(key))
     if value is None:
         return 0
@@ -283,6 +284,7 @@ def do_ltrim(context: Context, words: Words) -> bool:
     value = _quick(store, key)
     if value is None:
         return True
+    store.touch(key)
     size = len(value)
     start, stop = clip(start, end, size)
     if start >= stop:
@@ -343,6 +345,7 @@ def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool
     if not giver:
         return None
     taker = _quick(store, target)
+    store.touch(source)  # rotating a list may leave it equal
     element = giver.popleft() if from_left else _last(giver)
     if taker is None:
         taker = store.data[target] = RedisList()

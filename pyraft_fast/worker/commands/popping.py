@@ -165,6 +165,12 @@ def _wait_for_source(context: Context, words: Words) -> Any:
     )
 
 
+def _waiting_to_move(words: Words, seconds: float | None) -> Wait:
+    wait = _waiting(LISTS, words[1:2], seconds)
+    wait.at_once = None  # as LMOVE answers; after a timeout it is the nil of arrays
+    return wait
+
+
 @COMMANDS.write(
     "BLMOVE source destination <LEFT|RIGHT> <LEFT|RIGHT> timeout", "6.2.0",
     "Moves an element, or waits for one.", level=2, idle=_wait_for_source, may_wait=True,
@@ -176,7 +182,7 @@ def do_blmove(context: Context, words: Words) -> Any:
         raise syntax_error()
     seconds = timeout_of(words[5])
     moved = lists.do_lmove(context, words[:5])
-    return _waiting(LISTS, words[1:2], seconds) if moved is None else moved
+    return _waiting_to_move(words, seconds) if moved is None else moved
 
 
 @COMMANDS.write(
@@ -187,7 +193,7 @@ def do_blmove(context: Context, words: Words) -> Any:
 def do_brpoplpush(context: Context, words: Words) -> Any:
     seconds = timeout_of(words[3])
     moved = lists.do_rpoplpush(context, words[:3])
-    return _waiting(LISTS, words[1:2], seconds) if moved is None else moved
+    return _waiting_to_move(words, seconds) if moved is None else moved
 
 
 # Sorted sets

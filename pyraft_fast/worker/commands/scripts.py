@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final
 
-from pyraft_fast.errors import CommandError, NoScript, NotBusy
+from pyraft_fast.errors import CommandError, NoScript, NotBusy, RaftException
 from pyraft_fast.limits import SCRIPTS_BYTES_MAX
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.worker import growth
@@ -25,11 +25,11 @@ from pyraft_fast.worker.commands.data_commands import MODULES
 from pyraft_fast.worker.data.databases import run_apart, select
 from pyraft_fast.worker.data.store import Context
 from pyraft_fast.worker.gate import signature_of
-from pyraft_fast.worker.lua.caller import READER, WRITER, ScriptCaller
+from pyraft_fast.worker.lua.caller import READER, UNKNOWN, WRITER, ScriptCaller
 from pyraft_fast.worker.lua.costs import COMMAND_STEPS_MAX, GROUP_STEPS, each_argument, size_of
 from pyraft_fast.worker.lua.engine import FLAGS, METERED_LEVEL, Engine, Journal
 from pyraft_fast.worker.lua.repeatable import ScriptScans, check_object, memory_usage
-from pyraft_fast.worker.spec import READ, Commands, CommandSpec, sub
+from pyraft_fast.worker.spec import READ, Commands, CommandSpec, level_of, sub
 from pyraft_fast.worker.syntax import ANY
 from pyraft_fast.worker.words import (
     Handler,
@@ -94,6 +94,8 @@ class ScriptRun(Journal):
         """Look up a command. Raises RaftException unless this script may run it."""
         row = ROWS.get(words[0]) or ROWS.get(words[0].lower())
         if row is None or row.level > self._store.level:
+            if level_of(words[0].lower()) > self._store.level:  # answer as older nodes do
+                raise CommandError(UNKNOWN)
             raise self._gate.admit(self._caller, None, words)
         verdict = self._gate.admit(self._caller, row.signature, words)
         if verdict is not None:
@@ -289,11 +291,14 @@ def run(
     if is_logged and scripts.is_runaway(name, index):
         raise CommandError("the script was not run: it has just exceeded its step limit")
     try:
-        return ENGINE.run(sha, text, keys, arguments, caller, function)
+        reply = ENGINE.run(sha, text, keys, arguments, caller, function)
     finally:
         caller.end()
         if is_logged and caller.is_runaway:
             scripts.note_runaway(name, index)
+    if isinstance(reply, RaftException):
+        raise reply  # so that INFO counts it
+    return reply
 
 
 def _keep(context: Context, sha: str, script: str) -> None:

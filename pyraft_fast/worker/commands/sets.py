@@ -272,7 +272,7 @@ def _part(whole: RedisSet, members: list[Any]) -> RedisSet:
 )  # fmt: skip
 def do_sinterstore(context: Context, words: Words) -> int:
     store = context.store
-    sets = _operands(store.find_for_write, words[2:])
+    sets = _operands(store.find_source, words[2:])
     return store.put_result(words[1], _part(min(sets, key=len), _inter(sets)))
 
 
@@ -283,7 +283,7 @@ def do_sinterstore(context: Context, words: Words) -> int:
 )  # fmt: skip
 def do_sunionstore(context: Context, words: Words) -> int:
     store = context.store
-    return store.put_result(words[1], _union(_operands(store.find_for_write, words[2:])))
+    return store.put_result(words[1], _union(_operands(store.find_source, words[2:])))
 
 
 @COMMANDS.write(
@@ -293,7 +293,7 @@ def do_sunionstore(context: Context, words: Words) -> int:
 )  # fmt: skip
 def do_sdiffstore(context: Context, words: Words) -> int:
     store = context.store
-    return store.put_result(words[1], _part(*_difference(store.find_for_write, words[2:])))
+    return store.put_result(words[1], _part(*_difference(store.find_source, words[2:])))
 
 
 @COMMANDS.read(

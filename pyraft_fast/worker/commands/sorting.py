@@ -16,7 +16,7 @@ from pyraft_fast.worker.data.store import Context, Store
 from pyraft_fast.worker.lua import costs
 from pyraft_fast.worker.notifications import events
 from pyraft_fast.worker.spec import LOG_LINEAR, Commands
-from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet
+from pyraft_fast.worker.types import ExpiringHash, RedisList, RedisSet, SortedSet
 from pyraft_fast.worker.words import Words, byte_text, integer, number, option, raw, syntax_error
 from pyraft_fast.worker.words import text as text_of
 
@@ -56,7 +56,9 @@ class _Pattern:
         key = self.before + element + self.after
         value = store.find(key if key.isascii() else text_of(raw(key)))
         if self.field:
-            value = value.get(self.field) if type(value) is dict else None
+            if type(value) is ExpiringHash:
+                value = store.fields.visible(value, [self.field])
+            value = value.get(self.field) if type(value) in (dict, ExpiringHash) else None
         return shown(value) if is_string(value) else None
 
 

@@ -33,6 +33,7 @@ from pyraft_fast.worker.words import (
 
 COMMANDS: Final = Commands("stream")
 
+ACTIVE_LEVEL: Final = 4  # older nodes could not load a snapshot with active times
 _CLAIMED: Final = 100  # the default COUNT of XAUTOCLAIM
 _LOOKS: Final = 10  # it examines at most this many times COUNT entries
 _HELP: Final = (
@@ -59,13 +60,16 @@ def group_of(value: Stream | None, name: Any) -> Group | None:
     return None if value is None else value.groups.get(name)
 
 
-def consumer_of(value: Stream, group: Group, name: Any, now_ms: int) -> Consumer:
-    """Get or create a consumer, and mark it as seen now."""
+def consumer_of(value: Stream, group: Group, name: Any, store: Store, is_active: bool) -> Consumer:
+    """Get or create a consumer, and mark it as seen now. It is active if it gets entries."""
+    now_ms = store.now_ms
     consumer = group.consumers.get(name)
     if consumer is None:
         consumer = group.consumers[name] = Consumer(name, now_ms)
         value.note(name)
     consumer.seen_ms = now_ms
+    if is_active and store.level >= ACTIVE_LEVEL:
+        consumer.active_ms = now_ms
     return consumer
 
 
@@ -153,7 +157,7 @@ def _create_consumer(store: Store, words: Words) -> Any:
     value, group = _known(store, words)
     if words[4] in group.consumers:
         return 0
-    consumer_of(value, group, words[4], store.now_ms)
+    consumer_of(value, group, words[4], store, is_active=False)
     return 1
 
 
@@ -360,7 +364,7 @@ def do_xclaim(context: Context, words: Words) -> list[Any]:
             count = claim.deliveries
             if count == UNKNOWN:
                 count = (1 if known is None else known.count) + (not claim.just_ids)
-            consumer = consumer_of(value, group, words[3], store.now_ms)
+            consumer = consumer_of(value, group, words[3], store, is_active=True)
             group.deliver(entry_id, consumer, claim.time_ms, count)
             found.append(shown_id(entry_id) if claim.just_ids else shown(entry))
         value.note(words[3], entry_id)
@@ -405,7 +409,7 @@ def do_xautoclaim(context: Context, words: Words) -> list[Any]:
             group.settle(entry_id)
             gone.append(shown_id(entry_id))
         elif idle_ms <= 0 or store.now_ms - known.time_ms >= idle_ms:
-            consumer = consumer_of(value, group, words[3], store.now_ms)
+            consumer = consumer_of(value, group, words[3], store, is_active=True)
             group.deliver(entry_id, consumer, store.now_ms, known.count + (not just_ids))
             found.append(shown_id(entry_id) if just_ids else shown(entry))
         else:

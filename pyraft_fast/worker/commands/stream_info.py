@@ -7,7 +7,11 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Map, Status
-from pyraft_fast.worker.commands.stream_groups import no_group_of_key, wrong_subcommand
+from pyraft_fast.worker.commands.stream_groups import (
+    ACTIVE_LEVEL,
+    no_group_of_key,
+    wrong_subcommand,
+)
 from pyraft_fast.worker.commands.stream_ids import shown_id
 from pyraft_fast.worker.commands.streams import shown, stream
 from pyraft_fast.worker.data.store import Context, Store
@@ -91,6 +95,11 @@ def _whole_group(store: Store, value: Stream, name: str, group: Group, count: in
     )
 
 
+def _if_active(store: Store, name: str, consumer: Consumer, ms: int) -> dict[str, int]:
+    """A field of Redis 7.2, which is -1 for a consumer that has never got an entry."""
+    return {name: max(ms, 0) if consumer.active_ms else -1} if store.allows(ACTIVE_LEVEL) else {}
+
+
 def _whole_consumer(store: Store, group: Group, consumer: Consumer, count: int) -> Map:
     pending = []
     for entry_id in consumer.pending.between(0, None, count):
@@ -100,6 +109,7 @@ def _whole_consumer(store: Store, group: Group, consumer: Consumer, count: int) 
         {
             "name": consumer.name,
             "seen-time": consumer.seen_ms + store.shift_ms,
+            **_if_active(store, "active-time", consumer, consumer.active_ms + store.shift_ms),
             "pel-count": consumer.pending.size,
             "pending": pending,
         }
@@ -132,6 +142,7 @@ def _of_consumers(store: Store, value: Stream, words: Words) -> list[Map]:
                 "name": name,
                 "pending": consumer.pending.size,
                 "idle": max(store.now_ms - consumer.seen_ms, 0),
+                **_if_active(store, "inactive", consumer, store.now_ms - consumer.active_ms),
             }
         )
         for name, consumer in _sorted(group.consumers)

@@ -266,7 +266,7 @@ def do_xreadgroup(context: Context, words: Words) -> Any:
 
 def _deliver(store: Store, value: Stream, group: Group, entries: list[Entry], asked: Asked) -> None:
     now_ms = store.now_ms
-    consumer = consumer_of(value, group, asked.consumer, now_ms)
+    consumer = consumer_of(value, group, asked.consumer, store, is_active=True)
     value.read_up_to(group, entries)
     value.note(consumer.name, group.last_id)
     if asked.is_pending:
@@ -276,7 +276,7 @@ def _deliver(store: Store, value: Stream, group: Group, entries: list[Entry], as
 
 def _history(store: Store, value: Stream, group: Group, from_id: int, asked: Asked) -> list[Any]:
     """Redeliver a consumer's pending entries. Deleted entries come back as nil."""
-    consumer = consumer_of(value, group, asked.consumer, store.now_ms)
+    consumer = consumer_of(value, group, asked.consumer, store, is_active=False)
     found: list[Any] = []
     for entry_id in consumer.pending.between(from_id + 1, None, asked.most):
         entry = value.entry(entry_id)

@@ -6,18 +6,19 @@ are in bytes. A command that fails changes nothing.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any, Final
 
 from pyraft_fast._digest import StringView
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.limits import BULK_BYTES_MAX
 from pyraft_fast.worker.commands import longdouble
-from pyraft_fast.worker.commands.expiry import deadline_of
+from pyraft_fast.worker.commands.expiry import TIME_UNITS, deadline_of
 from pyraft_fast.worker.data.store import Context, Key, Store
 from pyraft_fast.worker.idle import missing, nothing, present
 from pyraft_fast.worker.notifications import events
 from pyraft_fast.worker.spec import Commands
-from pyraft_fast.worker.syntax import PAIRS
+from pyraft_fast.worker.syntax import PAIRS, Keys
 from pyraft_fast.worker.weights import of_old, of_old_and_new
 from pyraft_fast.worker.words import (
     INT64_MIN,
@@ -37,7 +38,8 @@ from pyraft_fast.worker.words import (
 COMMANDS: Final = Commands("string")
 
 _SHORT_BYTES: Final = 4096  # concatenating ASCII strings up to this length beats changing them
-_TIMES: Final = frozenset({"EX", "PX", "EXAT", "PXAT"})
+_COMPARISONS: Final = frozenset({"IFEQ", "IFNE"})
+COMPARING_LEVEL: Final = 4  # the agreement level from which SET takes them
 
 
 def shown(value: Any) -> str:
@@ -105,7 +107,8 @@ def do_get(context: Context, words: Words) -> Any:
     value = store.data.get(key)  # may be packed; see `Store.find`
     if type(value) is str or value is None:
         return value
-    return shown(store.data.live(key))
+    value = store.find(key)
+    return None if value is None else shown(value)
 
 
 def _weigh_set(context: Context, words: Words) -> int:
@@ -134,13 +137,44 @@ def _already_set(context: Context, words: Words) -> Any:
 
 
 def _set_access(words: Words) -> str:
-    return "RW" if "GET" in map(option, words[3:]) else "W"
+    return "W" if {"GET", *_COMPARISONS}.isdisjoint(map(option, words[3:])) else "RW"
+
+
+def _compared_at(words: Words) -> int:
+    """The place of the value that SET compares with, or 0."""
+    for at in range(3, len(words) - 1):
+        if option(words[at]) in _COMPARISONS:
+            return at + 1
+    return 0
+
+
+def _set_level(words: Words) -> int:
+    return COMPARING_LEVEL if _compared_at(words) else 0
+
+
+def _passes(condition: str, old: Any, compared: Any) -> bool:
+    """Evaluate IFEQ or IFNE for a stored value, or for None. Raises WrongType."""
+    return (old is not None and shown(old) == shown(compared)) == (condition == "IFEQ")
+
+
+def _on_set(look: events.Look, reply: Any) -> Iterator[events.Event]:
+    words, key = look.words, look.words[1]
+    options, unit, _ = _read_options(words, 3, "set")
+    at = _compared_at(words)
+    if at and not _passes(option(words[at - 1]), look.was.get(key), words[at]):
+        return
+    if ("NX" if key in look.was else "XX") not in options:
+        yield from look.changed(key, events.STRING, "set")
+        if unit:
+            yield events.GENERIC, "expire", key
 
 
 @COMMANDS.write(
-    "SET key value [NX|XX] [GET] [EX seconds] [PX ms] [EXAT time] [PXAT ms-time] [KEEPTTL]",
+    "SET key value [NX|XX] [IFEQ old] [IFNE old] [GET] [EX seconds] [PX ms] [EXAT time] "
+    "[PXAT ms-time] [KEEPTTL]",
     "1.0.0", "Sets a string.", idle=_already_set, idle_if=_has_nx, idle_least=4, weigh=_weigh_set,
-    weigh_least=4, key_flags="OW update", access_for=_set_access, events=events.set_string,
+    weigh_least=4, key_flags="OW update", access_for=_set_access, events=events.Rule(_on_set),
+    level_for=_set_level,
 )  # fmt: skip
 def do_set(context: Context, words: Words) -> Any:
     key = words[1]
@@ -155,25 +189,36 @@ def do_set(context: Context, words: Words) -> Any:
 
 def _set_with_options(store: Store, key: Key, words: Words) -> Any:
     options, unit, when = _read_options(words, 3, "set")
+    compares = "IFEQ" in options or "IFNE" in options
+    if compares and store.level < COMPARING_LEVEL:
+        raise syntax_error()
     deadline = deadline_of(store, when, unit, "set") if unit else None
     exists = store.has_for_write(key)
     reply: Any = _old(store, key) if "GET" in options else True
-    if ("NX" if exists else "XX") in options:
+    is_refused = ("NX" if exists else "XX") in options
+    if compares:
+        at = _compared_at(words)
+        is_refused = not _passes(option(words[at - 1]), store.find(key), words[at])
+    if is_refused:
         return reply if "GET" in options else None
-    if deadline is not None and store.is_due(deadline):
-        store.delete(key)
-    elif "KEEPTTL" in options:
-        store.data.keep(key, words[2])
-    elif deadline is None:
-        store.put(key, words[2])
-    else:
-        store.data[key] = words[2]
-        store.set_deadline(key, deadline)
+    _assign(store, key, words[2], deadline, "KEEPTTL" in options)
     return reply
 
 
+def _assign(store: Store, key: Key, value: Any, deadline: int | None, keeps_ttl: bool) -> None:
+    if deadline is not None and store.is_due(deadline):
+        store.delete(key)
+    elif keeps_ttl:
+        store.data.keep(key, value)
+    elif deadline is None:
+        store.put(key, value)
+    else:
+        store.data[key] = value
+        store.set_deadline(key, deadline)
+
+
 def _read_options(words: Words, at: int, name: str) -> tuple[set[str], str, Any]:
-    """Parse the options of SET or GETEX, starting at word `at`.
+    """Parse the options of SET, MSETEX or GETEX, starting at word `at`.
 
     Returns the flags, the expiry unit and the expiry value. Without an expiry, the last two are ""
     and None.
@@ -182,7 +227,12 @@ def _read_options(words: Words, at: int, name: str) -> tuple[set[str], str, Any]
     unit, when = "", None
     while at < len(words):
         word = option(words[at])
-        if word in _TIMES and at + 1 < len(words) and unit in ("", word) and not options & _KEEPERS:
+        if (
+            word in TIME_UNITS
+            and at + 1 < len(words)
+            and unit in ("", word)
+            and not options & _KEEPERS
+        ):
             unit, when = word, words[at + 1]
             at += 1
         elif (
@@ -191,6 +241,10 @@ def _read_options(words: Words, at: int, name: str) -> tuple[set[str], str, Any]
             and not (unit and word in _KEEPERS)
         ):
             options.add(word)
+            if word in _COMPARISONS:
+                at += 1
+                if at == len(words):
+                    raise syntax_error()
         else:
             raise syntax_error()
         at += 1
@@ -199,9 +253,13 @@ def _read_options(words: Words, at: int, name: str) -> tuple[set[str], str, Any]
 
 _KEEPERS: Final = frozenset({"KEEPTTL", "PERSIST"})
 _ALLOWED: Final[dict[str, dict[str, set[str]]]] = {
-    "set": {"NX": {"XX"}, "XX": {"NX"}, "GET": set(), "KEEPTTL": set()},
+    "set": {
+        "NX": {"XX", *_COMPARISONS}, "XX": {"NX", *_COMPARISONS}, "GET": set(), "KEEPTTL": set(),
+        "IFEQ": {"NX", "XX", *_COMPARISONS}, "IFNE": {"NX", "XX", *_COMPARISONS},
+    },
+    "msetex": {"NX": {"XX"}, "XX": {"NX"}, "KEEPTTL": set()},
     "getex": {"PERSIST": set()},
-}
+}  # fmt: skip
 
 
 @COMMANDS.write(
@@ -327,6 +385,66 @@ def do_msetnx(context: Context, words: Words) -> int:
     for key, value in zip(words[1::2], words[2::2], strict=True):
         store.put(key, value)
     return 1
+
+
+def _on_msetex(look: events.Look, reply: Any) -> Iterator[events.Event]:
+    keys = look.spec.keys.of(look.words) if reply else []
+    unit = _read_options(look.words, 2 + 2 * len(keys), "msetex")[1] if keys else ""
+    for key in keys:
+        yield from look.changed(key, events.STRING, "set")
+        if unit and look.is_there(key):
+            yield events.GENERIC, "expire", key
+
+
+@COMMANDS.write(
+    "MSETEX numkeys key value ... [NX|XX] [EX seconds] [PX ms] [EXAT time] [PXAT ms-time] "
+    "[KEEPTTL]",
+    "8.4.0", "Sets strings with one expiry time.", level=4, keys=Keys(count_at=1, count_step=2),
+    key_flags="OW update", events=events.Rule(_on_msetex),
+)  # fmt: skip
+def do_msetex(context: Context, words: Words) -> int:
+    store = context.store
+    end = 2 + 2 * integer(words[1], "invalid numkeys value")
+    if end <= 2:
+        raise CommandError("invalid numkeys value")
+    if end > len(words):
+        raise CommandError("wrong number of key-value pairs")
+    options, unit, when = _read_options(words, end, "msetex")
+    deadline = deadline_of(store, when, unit, "msetex") if unit else None
+    for key in words[2:end:2]:
+        if ("NX" if store.has_for_write(key) else "XX") in options:
+            return 0
+    for at in range(2, end, 2):
+        _assign(store, words[at], words[at + 1], deadline, "KEEPTTL" in options)
+    return 1
+
+
+@COMMANDS.write(
+    "DELIFEQ key value", "9.0.0", "Removes a key if it holds this string.", level=4, grows=False,
+    access="RW", fast=True, key_flags="RM delete", events=events.removed,
+)  # fmt: skip
+def do_delifeq(context: Context, words: Words) -> int:
+    store = context.store
+    return int(_passes("IFEQ", store.find(words[1]), words[2]) and store.delete(words[1]))
+
+
+@COMMANDS.write(
+    "DELEX key [IFEQ value] [IFNE value]", "8.4.0", "Removes a key, depending on its string.",
+    level=4, grows=False, access="RW", fast=True, key_flags="RW delete", events=events.removed,
+)  # fmt: skip
+def do_delex(context: Context, words: Words) -> int:
+    store = context.store
+    if len(words) not in (2, 4):
+        raise arity_error("delex")
+    old = store.find(words[1])
+    if old is not None and len(words) == 4:
+        if not is_string(old):
+            raise CommandError("Key should be of string type if conditions are specified")
+        if option(words[2]) not in _COMPARISONS:
+            raise CommandError("Invalid condition. Use IFEQ or IFNE")
+        if not _passes(option(words[2]), old, words[3]):
+            return 0
+    return int(store.delete(words[1]))
 
 
 @COMMANDS.write(

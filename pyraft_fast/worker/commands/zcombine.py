@@ -240,7 +240,7 @@ def do_zdiff(context: Context, words: Words) -> Any:
 )  # fmt: skip
 def do_zunionstore(context: Context, words: Words) -> int:
     store = context.store
-    return store.put_result(words[1], _combined(store.find_for_write, words, 2, _union)[0])
+    return store.put_result(words[1], _combined(store.find_source, words, 2, _union)[0])
 
 
 @COMMANDS.write(
@@ -250,7 +250,7 @@ def do_zunionstore(context: Context, words: Words) -> int:
 )  # fmt: skip
 def do_zinterstore(context: Context, words: Words) -> int:
     store = context.store
-    return store.put_result(words[1], _combined(store.find_for_write, words, 2, _inter)[0])
+    return store.put_result(words[1], _combined(store.find_source, words, 2, _inter)[0])
 
 
 @COMMANDS.write(
@@ -260,7 +260,7 @@ def do_zinterstore(context: Context, words: Words) -> int:
 )  # fmt: skip
 def do_zdiffstore(context: Context, words: Words) -> int:
     store = context.store
-    return store.put_result(words[1], _difference(store.find_for_write, words, 2, frozenset())[0])
+    return store.put_result(words[1], _difference(store.find_source, words, 2, frozenset())[0])
 
 
 @COMMANDS.read(

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from pyraft_fast._resp import float_digits
 from pyraft_fast.errors import CommandError, WrongType
+from pyraft_fast.protocol.replies import NIL_ARRAY
 from pyraft_fast.worker.commands.picks import pick_places
 from pyraft_fast.worker.data.store import Context, Store
 from pyraft_fast.worker.idle import has_none, missing
@@ -22,6 +23,7 @@ from pyraft_fast.worker.words import (
     INT64_MAX,
     OUT_OF_RANGE,
     Words,
+    arity_error,
     count_of,
     glob,
     number,
@@ -172,21 +174,36 @@ def do_zcard(context: Context, words: Words) -> int:
     return 0 if value is None else len(value)
 
 
-@COMMANDS.read(
-    "ZRANK key member", "2.0.0", "Returns a member's rank from the lowest score.", fast=True
-)
-def do_zrank(context: Context, words: Words) -> int | None:
-    value = zset(context.store.find(words[1]))
-    return None if value is None else value.rank(words[2])
-
-
-@COMMANDS.read(
-    "ZREVRANK key member", "2.0.0", "Returns a member's rank from the highest score.", fast=True
-)
-def do_zrevrank(context: Context, words: Words) -> int | None:
-    value = zset(context.store.find(words[1]))
+def _rank(store: Store, words: Words, from_highest: bool) -> Any:
+    has_option = len(words) > 3
+    if has_option and not store.allows(4):
+        raise CommandError("Wrong number of args calling Redis command from script")
+    if len(words) > 4:
+        raise arity_error(str(words[0]).lower())
+    if has_option and option(words[3]) != "WITHSCORE":
+        raise syntax_error()
+    value = zset(store.find(words[1]))
     rank = None if value is None else value.rank(words[2])
-    return None if value is None or rank is None else len(value) - 1 - rank
+    if value is None or rank is None:
+        return NIL_ARRAY if has_option else None
+    rank = len(value) - 1 - rank if from_highest else rank
+    return [rank, value.scores[words[2]]] if has_option else rank
+
+
+@COMMANDS.read(
+    "ZRANK key member [WITHSCORE]", "2.0.0", "Returns a member's rank from the lowest score.",
+    fast=True,
+)  # fmt: skip
+def do_zrank(context: Context, words: Words) -> Any:
+    return _rank(context.store, words, False)
+
+
+@COMMANDS.read(
+    "ZREVRANK key member [WITHSCORE]", "2.0.0", "Returns a member's rank from the highest score.",
+    fast=True,
+)  # fmt: skip
+def do_zrevrank(context: Context, words: Words) -> Any:
+    return _rank(context.store, words, True)
 
 
 @COMMANDS.write(

@@ -16,8 +16,16 @@ from typing import Any, Final
 
 from pyraft_fast._entry import Packed, unpacked
 from pyraft_fast.errors import CommandError, StorageError
-from pyraft_fast.worker.data.stream_codes import at_once, freeze_stream, thaw_stream
-from pyraft_fast.worker.types import LongList, RedisList, RedisSet, SortedSet, Stream, TreeNode
+from pyraft_fast.worker.data.stream_codes import at_once, freeze_stream, shift_times, thaw_stream
+from pyraft_fast.worker.types import (
+    ExpiringHash,
+    LongList,
+    RedisList,
+    RedisSet,
+    SortedSet,
+    Stream,
+    TreeNode,
+)
 from pyraft_fast.worker.types.longlists import LONG_MIN
 
 ABSENT: Final = 0  # a deadline without a key
@@ -33,6 +41,7 @@ WATCH: Final = 9  # the keys that a client watches; see `watches`
 STREAM: Final = 10
 DATABASE: Final = 11  # the database that the following items belong to
 LIBRARY: Final = 12  # a function library's code and contents; see `libraries`
+EXPIRING_HASH: Final = 13  # each field with its value and its deadline
 KEYLESS: Final = frozenset({SCRIPT, WATCH, LIBRARY})
 
 _LEAVES: Final = frozenset({type(None), bool, int, float, str, bytes})
@@ -41,7 +50,7 @@ STEP_VALUES: Final = 4096  # list items thawed per step; must be even
 _NESTING_MAX: Final = 100
 _PLAIN_NESTING_MAX: Final = 20  # below limits.NESTING_MAX, since files add levels of their own
 # Tags inside TAGGED values
-_LEAF, _PLAIN_LIST, _TUPLE, _RAFT_LIST, _DICT, _TREE, _SET, _ZSET, _STREAM = range(9)
+_LEAF, _PLAIN_LIST, _TUPLE, _RAFT_LIST, _DICT, _TREE, _SET, _ZSET, _STREAM, _EXPIRING = range(10)
 
 
 def is_plain(value: Any, depth: int = 0) -> bool:
@@ -74,6 +83,9 @@ def freeze(value: Any) -> tuple[int, Any]:
     if kind is RedisList or kind is LongList:
         items = value.between(0, len(value))
         return (LIST, items) if is_plain(items) else (TAGGED, _tag(value, []))
+    if kind is ExpiringHash:
+        flat = value.flat()
+        return (EXPIRING_HASH, flat) if is_plain(flat) else (TAGGED, _tag(flat, [_EXPIRING, 0]))
     if kind is TreeNode and _is_plain_tree(value, 0):
         return TREE, _plain_tree(value)
     if is_plain(value):
@@ -96,6 +108,8 @@ def thaw(code: int, value: Any) -> Any:
             return _tree(value)
         if code == STREAM:
             return at_once(thaw_stream(value))
+        if code == EXPIRING_HASH:
+            return ExpiringHash.of_flat(value)
         if code == TAGGED:
             return _untag_whole(value)
     except (TypeError, ValueError, IndexError, RecursionError) as error:
@@ -103,8 +117,21 @@ def thaw(code: int, value: Any) -> Any:
     raise StorageError(f"unknown type code {code!r}")
 
 
+def shift_clock(code: int, plain: Any, ms: int) -> None:
+    """Shift the times inside a plain value, for a cluster with a different log clock."""
+    if code == STREAM:
+        shift_times(plain, ms)
+    elif code == EXPIRING_HASH:
+        plain[2::3] = [shifted(deadline, ms) for deadline in plain[2::3]]
+
+
+def shifted(deadline: int | None, ahead_ms: int) -> int | None:
+    """Convert a deadline to another log's clock. A negative one is by the wall clock, and stays."""
+    return deadline if deadline is None or deadline < 0 else max(0, deadline + ahead_ms)
+
+
 def thaw_in_steps(code: int, value: Any) -> Generator[None, None, Any]:
-    """Like `thaw`, but yields regularly while it builds a set, sorted set or stream."""
+    """Like `thaw`, but yields regularly while it builds a large collection."""
     steps = _IN_STEPS.get(code)
     if steps is None or type(value) is not list:
         return thaw(code, value)
@@ -132,7 +159,16 @@ def _thaw_sorted_set(flat: list[Any]) -> Generator[None, None, SortedSet]:
     return thawed
 
 
+def _thaw_expiring_hash(flat: list[Any]) -> Generator[None, None, ExpiringHash]:
+    thawed = ExpiringHash()
+    for at in range(0, len(flat), 3 * STEP_VALUES):
+        thawed.add_flat(flat[at : at + 3 * STEP_VALUES])
+        yield
+    return thawed
+
+
 _IN_STEPS: Final[dict[int, Callable[[list[Any]], Generator[None, None, Any]]]] = {
+    EXPIRING_HASH: _thaw_expiring_hash,
     SET: _thaw_set,
     SORTED_SET: _thaw_sorted_set,
     STREAM: thaw_stream,
@@ -146,6 +182,8 @@ def clone(value: Any) -> Any:
         return value
     if kind is SortedSet or kind is Stream:
         return value.copy()
+    if kind is ExpiringHash:
+        return ExpiringHash.of_flat(list(map(clone, value.flat())))
     if kind in (RedisList, LongList, RedisSet) and _LEAVES.issuperset(map(type, value)):
         return value.copy()
     if kind is dict and _LEAVES.issuperset(map(type, chain(value, value.values()))):
@@ -198,6 +236,8 @@ def _tag(value: Any, out: list[Any], depth: int = 0) -> list[Any]:
         return out
     if kind is LongList:
         kind = RedisList
+    elif kind is ExpiringHash:  # inside another value, its fields do not expire
+        kind = dict
     for tag, container in _SEQUENCES:
         if kind is container:
             out += (tag, len(value))
@@ -232,6 +272,8 @@ def _untag(parts: Iterator[Any]) -> Any:
         if tag == _ZSET:
             flat = [next(parts) for _ in range(payload)]
             return SortedSet(zip(flat[::2], map(float, flat[1::2]), strict=True))
+        if tag == _EXPIRING:
+            return ExpiringHash.of_flat(_untag(parts))
         if tag == _STREAM:
             return at_once(thaw_stream(payload))
         for known, container in _SEQUENCES:

@@ -21,14 +21,14 @@ from typing import Any, Final
 from pyraft_fast import _digest
 from pyraft_fast._digest import Stored, storable, storable_key
 from pyraft_fast.worker.data.copies import copied, copy_other
-from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
+from pyraft_fast.worker.types import ExpiringHash, RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast.worker.words import raw, text
 
 STORABLE: Final = "None, bool, int of 64 bits, float, str, bytes, and lists and dicts of these"
 NESTED_MAX: Final = 100  # levels of containers, as in `_digest` and `codes`
 SHOWN_MAX: Final = 128  # characters of a key or path in an error message
 SEQUENCES: Final = (list, tuple, RedisList)
-CONTAINERS: Final = frozenset({*SEQUENCES, dict, TreeNode})
+CONTAINERS: Final = frozenset({*SEQUENCES, dict, ExpiringHash, TreeNode})
 
 
 def writing(function: Callable[..., Any], store: Any) -> Callable[..., Any]:
@@ -110,7 +110,7 @@ def put_back(value: Any, held: Any, stored: Stored) -> None:
                 del value[name]
         value.update(held[0])
     elif isinstance(value, dict) and isinstance(held, dict):
-        value.clear()
+        dict.clear(value)  # an `ExpiringHash` keeps its deadlines
         value.update(held)
     elif isinstance(value, (list, RedisList)) and held is not None:
         value[:] = held
@@ -142,7 +142,7 @@ def separate(value: Any, chosen: Callable[[Any], Iterable[Any]], known: Sequence
     if not isinstance(value, (dict, list, RedisList)):
         return
     for place in chosen(value):
-        if isinstance(value[place], tuple) or has_others(value, place, known):
+        if isinstance(value[place], (tuple, ExpiringHash)) or has_others(value, place, known):
             value[place] = copied(value[place])
         else:
             separate(value[place], chosen, known)

@@ -51,6 +51,7 @@ from pyraft_fast.worker.data.codes import (
     thaw,
 )
 from pyraft_fast.worker.data.databases import Databases
+from pyraft_fast.worker.data.field_expiry import FieldExpiry
 from pyraft_fast.worker.data.libraries import Libraries
 from pyraft_fast.worker.data.scans import Scans
 from pyraft_fast.worker.data.script_cache import ScriptCache
@@ -58,7 +59,15 @@ from pyraft_fast.worker.data.watches import LEVEL as WATCH_LEVEL
 from pyraft_fast.worker.data.watches import Watches
 from pyraft_fast.worker.notifications.changes import Changes
 from pyraft_fast.worker.notifications.channels import Channels
-from pyraft_fast.worker.types import LongList, RedisList, RedisSet, SortedSet, Stream, TreeNode
+from pyraft_fast.worker.types import (
+    ExpiringHash,
+    LongList,
+    RedisList,
+    RedisSet,
+    SortedSet,
+    Stream,
+    TreeNode,
+)
 from pyraft_fast.worker.types.sets import Members
 
 Key = Any  # str from clients; in-process calls can use other types, such as bytes
@@ -67,6 +76,8 @@ Due = tuple[int, str, Key]
 _HEAP_SPARE: Final = 64
 _HEAP_WALK_COST: Final = 64  # deadlines that a full pass covers in the time of one heap item
 _BYTE_DIGESTS_LEVEL: Final = 3
+EXACT_WATCH_LEVEL: Final = 4  # from here on, `touch` and `find_source` affect watches as in Redis
+PAST_LEVEL: Final = 4  # from here on, a deadline before 1970 is not mistaken for one after it
 COOLED_AT_ONCE: Final = 1000  # collections packed per step, which takes a few milliseconds
 DUE_MAX: Final = 1000  # expired keys removed per log entry, which takes about a millisecond
 
@@ -78,6 +89,7 @@ _digest.know(Members, _digest.ITEMS)
 _digest.know(SortedSet, _digest.SCORES)
 _digest.know(Stream, _digest.ITEMS)
 _digest.know(TreeNode, _digest.TREE)
+_digest.know(ExpiringHash, _digest.TREE)
 for _kind, _code in (
     (str, PLAIN), (list, PLAIN), (dict, HASH),
     (RedisList, LIST), (RedisSet, SET), (SortedSet, SORTED_SET),
@@ -98,8 +110,9 @@ class Store:
 
     __slots__ = (
         "_dates", "_heap", "_others", "agreed", "agreement", "changes", "channels", "chores",
-        "data", "databases", "deadlines", "entry_ms", "level", "libraries", "notes", "now_ms",
-        "number", "outcome", "removed", "scans", "scripts", "shift_ms", "ttl", "version", "watches",
+        "data", "databases", "deadlines", "entry_ms", "fields", "has_expiring_fields", "level",
+        "libraries", "notes", "now_ms", "number", "outcome", "removed", "scans", "scripts",
+        "shift_ms", "ttl", "version", "watched", "watches",
     )  # fmt: skip
 
     def __init__(self, main: Store | None = None, number: int | str = 0) -> None:
@@ -125,7 +138,10 @@ class Store:
         self.changes = Changes(self.channels)  # reports key changes to listeners
         self.scripts = ScriptCache()
         self.libraries = Libraries()  # for FCALL
+        self.watched: dict[Key, Any] = {}  # the watches on each key; `Watches` keeps it
         self.watches = Watches(self)
+        self.fields = FieldExpiry(self)
+        self.has_expiring_fields = False  # until then, nothing needs to ask `fields`
         self._others: dict[int | str, Store] = {}  # the other databases, by number or name
         if main is None:
             self.databases = Databases(self, self._others)
@@ -148,6 +164,10 @@ class Store:
             store.notes.digests_bytes = self.level >= _BYTE_DIGESTS_LEVEL
         if self.agreed is not None:
             self.agreed()
+
+    def allows(self, level: int) -> bool:
+        """Whether a read may use a feature of this level. In the log, all nodes must have it."""
+        return self.level >= level or not self.databases.enter(0).watches.counts()
 
     def begin(self, time_ms: int) -> None:
         """Start applying an entry stamped `time_ms`: set the time and remove expired keys.
@@ -180,6 +200,8 @@ class Store:
     def _has_item(self, time_ms: int, wall_ms: int) -> bool:
         if self._heap and self._heap[0][0] <= time_ms:
             return True
+        if self.has_expiring_fields and self.fields.may_have_due(time_ms, wall_ms):
+            return True
         return len(self._dates) > 0 and self._dates[0][0] <= wall_ms
 
     def begin_read(self, time_ms: int) -> None:
@@ -191,7 +213,7 @@ class Store:
         self.remove_due(sys.maxsize)
 
     def remove_due(self, count_max: int) -> int:
-        """Remove up to `count_max` expired keys, and return how many were removed."""
+        """Remove up to `count_max` expired keys and fields, and return how many were removed."""
         count = 0
         self.notes.is_behind = False
         for heap, now in ((self._heap, self.now_ms), (self._dates, self.wall_ms)):
@@ -204,6 +226,10 @@ class Store:
                     return count
                 self._remove(heapq.heappop(heap)[2])
                 count += 1
+        if self.has_expiring_fields:
+            removed = self.fields.remove_due(count_max - count)
+            self.removed += removed
+            count += removed
         return count
 
     def _first(self, heap: list[Due]) -> int | None:
@@ -263,7 +289,8 @@ class Store:
 
     def set_ttl(self, key: Key, ts: float) -> None:
         """Expire the key at `ts`, in epoch seconds. Later clock changes do not alter its TTL."""
-        self.set_deadline(key, round(ts * 1000) - self.shift_ms)
+        deadline = round(ts * 1000) - self.shift_ms
+        self.set_deadline(key, max(0, deadline) if self.level >= PAST_LEVEL else deadline)
 
     def set_deadline(self, key: Key, deadline: int) -> None:
         """Set a key's deadline."""
@@ -310,11 +337,18 @@ class Store:
         if key in self.deadlines and not self.check_ttl(key):
             return None
         value = self.data.get(key)  # may be packed, because mypyc compiles this to `dict.get`
+        if self.has_expiring_fields and self._is_over(value):
+            return None
         return self.data.live(key) if type(value) is Packed else value
+
+    def _is_over(self, value: Any) -> bool:
+        return type(value) is ExpiringHash and self.fields.is_over(value)
 
     def kind(self, key: Key) -> type | None:
         """The type of a key's live value, or None. Unlike `find`, this unpacks nothing."""
         if key in self.deadlines and not self.check_ttl(key):
+            return None
+        if self.has_expiring_fields and self._is_over(dict.get(self.data, key)):
             return None
         return self.data.kind(key)
 
@@ -341,13 +375,34 @@ class Store:
         Watches on the key are notified. Digests include the access only from level 2 on, because at
         level 1 they must match those of release 02851c3.
         """
+        if self.has_expiring_fields:
+            self._drop_if_over(key)
         return self.data.lend(key, self.level > 1)
+
+    def _drop_if_over(self, key: Key) -> None:
+        if self._is_over(dict.get(self.data, key)):
+            self.fields.remove_key(key)
+
+    def find_source(self, key: Key) -> Any:
+        """Like `find_for_write`, for a key that a write only reads. Watches on it stay intact."""
+        if self.level < EXACT_WATCH_LEVEL:
+            return self.find_for_write(key)
+        if key in self.deadlines:
+            self.drop_due(key)
+        return self.find(key)
+
+    def touch(self, key: Key) -> None:
+        """End the watches on a key after a write that may have left its value as it was."""
+        if self.watched and self.level >= EXACT_WATCH_LEVEL:
+            self.watches.touched(key)
 
     def delete(self, key: Key) -> bool:
         """Remove a key and its deadline. Returns whether it existed and had not expired."""
         if key in self.deadlines:
             self.drop_due(key)
             self.deadlines.pop(key, None)
+        if self.has_expiring_fields:
+            self._drop_if_over(key)
         if key in self.data:
             del self.data[key]
             return True
@@ -358,6 +413,16 @@ class Store:
         self.data[key] = value
         if key in self.deadlines:
             del self.deadlines[key]
+
+    def put_whole(self, key: Key, value: Any, deadline: int | None) -> None:
+        """Set a key to a value of any type that comes from elsewhere, with its deadline."""
+        if type(value) is ExpiringHash:
+            self.clear_ttl(key)
+            self.load_thawed(key, value, deadline)
+            return
+        self.put(key, value)
+        if deadline is not None:
+            self.set_deadline(key, deadline)
 
     def put_result(self, key: Key, result: Any) -> int:
         """Store a command's result, or delete the key if it is empty. Returns its length."""
@@ -402,10 +467,12 @@ class Store:
         return next_ms is not None and next_ms <= self.now_ms
 
     def next_deadline_ms(self) -> int | None:
-        """The earliest deadline of any key, by the log's clock, or None."""
+        """The earliest deadline of any key or field, by the log's clock, or None."""
         at, date = self._first(self._heap), self._first(self._dates)
         if date is not None and (at is None or date - self.shift_ms < at):
-            return date - self.shift_ms
+            at = date - self.shift_ms
+        if self.has_expiring_fields:
+            return min([*self.fields.deadlines_ms(), *([] if at is None else [at])], default=None)
         return at
 
     def cool(self) -> bool:
@@ -427,6 +494,8 @@ class Store:
         self.deadlines.clear()
         self._heap.clear()
         self._dates.clear()
+        self.fields.clear()
+        self.has_expiring_fields = False
         self.scans.clear()
 
     def exchange(self, other: Store) -> None:
@@ -435,6 +504,9 @@ class Store:
         self.deadlines.exchange(other.deadlines)
         self._heap, other._heap = other._heap, self._heap
         self._dates, other._dates = other._dates, self._dates
+        self.fields.exchange(other.fields)
+        if self.has_expiring_fields or other.has_expiring_fields:
+            self.has_expiring_fields = other.has_expiring_fields = True
         # Either side may have received expired keys.
         self.notes.is_behind = other.notes.is_behind = True
         self.scans.clear()
@@ -460,13 +532,17 @@ class Store:
         elif code == WATCH:
             self.watches.load(key, value)
         elif code != ABSENT and not self.data.load(key, code, value):
-            self.data[key] = thaw(code, value)
+            self.load_thawed(key, thaw(code, value), None)
         if deadline is not None:
             self.set_deadline(key, deadline)
 
     def load_thawed(self, key: Key, value: Any, deadline: int | None) -> None:
         """Like `load_item`, for a value that is already thawed."""
-        self.data[key] = value
+        if type(value) is ExpiringHash:
+            self.data.keep(key, value)  # inside a program's handler, assigning makes a plain dict
+            self.fields.schedule(key, value)
+        else:
+            self.data[key] = value
         if deadline is not None:
             self.set_deadline(key, deadline)
 

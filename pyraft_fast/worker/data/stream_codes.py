@@ -3,6 +3,7 @@
 An id is two numbers: milliseconds and sequence. A block lists each entry's id, word count and
 words. A group holds its name, last id and read counter, its consumers' names and times, and its
 pending entries. Each of those is an id, a consumer's index, a delivery time and a delivery count.
+If any consumer has been active, a last list has that time for each, or 0.
 """
 
 from __future__ import annotations
@@ -60,12 +61,15 @@ def _freeze_group(name: str, group: Group) -> list[Any]:
         place = places[known.consumer.name]
         pending += (*_halves(entry_id), place, known.time_ms, known.count)
     consumers = [part for one in group.consumers.values() for part in (one.name, one.seen_ms)]
-    return [name, *_halves(group.last_id), group.read, consumers, pending]
+    active = [one.active_ms for one in group.consumers.values()]
+    return [name, *_halves(group.last_id), group.read, consumers, pending, *[active] * any(active)]
 
 
 def shift_times(plain: list[Any], ms: int) -> None:
     """Shift all times in a plain form, for a cluster with a different log clock."""
-    for *_, consumers, pending in plain[1]:
+    for _, _, _, _, consumers, pending, *rest in plain[1]:
+        for active in rest:
+            active[:] = [time_ms and time_ms + ms for time_ms in active]
         for times, first, step in ((consumers, 1, 2), (pending, 3, 5)):
             times[first::step] = [time_ms + ms for time_ms in times[first::step]]
 
@@ -90,9 +94,12 @@ def thaw_stream(plain: Any) -> Generator[None, None, Stream]:
         value.entries.blocks.append(block)
         value.entries.size += len(block)
         yield
-    for name, ms, sequence, read, consumers, pending in groups:
+    for name, ms, sequence, read, consumers, pending, *rest in groups:
         group = value.groups[name] = Group(_whole(ms, sequence), read)
         yield from _thaw_group(group, consumers, pending)
+        for active in rest:
+            for consumer, time_ms in zip(group.consumers.values(), active, strict=True):
+                consumer.active_ms = time_ms
     return value
 
 

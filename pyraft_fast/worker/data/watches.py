@@ -6,7 +6,8 @@ broken. If there are too many watches, the oldest are dropped and their clients 
 
 A key changes when it is set, deleted or given a new deadline. A command that fetches a container
 may also change it in place. A small container is compared with its earlier contents, and a large
-one is assumed to have changed. Reads that run on one node only (`counts`) must have no effect.
+one is assumed to have changed. A write that stores an equal value says so (`Store.touch`). Reads
+that run on one node only (`counts`) must have no effect.
 
 Each database has its own watches. A watch that spans several must be intact in all of them.
 """
@@ -19,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from pyraft_fast.errors import StorageError, TryAgain
 from pyraft_fast.limits import WATCHES_BYTES_MAX
 from pyraft_fast.protocol.replies import Status
-from pyraft_fast.worker.types import LongList, RedisList, RedisSet, SortedSet, Stream
+from pyraft_fast.worker.types import ExpiringHash, LongList, RedisList, RedisSet, SortedSet, Stream
 
 if TYPE_CHECKING:
     from pyraft_fast.worker.data.store import Key, Store
@@ -61,6 +62,9 @@ def held_by(value: Any) -> Any:
     kind = type(value)
     if kind is Stream:
         return value.items
+    if kind is ExpiringHash and len(value) <= COMPARED_MAX:
+        fields = held_by(dict(value))
+        return None if fields is None else [fields, *map(dict, value.timetables)]
     if kind not in _COMPARED or len(value) > COMPARED_MAX:
         return None
     if kind is SortedSet:
@@ -78,7 +82,7 @@ class Watches:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._keys: dict[Watch, dict[Key, None]] = {}  # the oldest first
-        self._by_key: dict[Key, dict[Watch, None]] = {}
+        self._by_key: dict[Key, dict[Watch, None]] = store.watched
         self._before: dict[Key, Any] = {}  # the contents of containers when they were fetched
         self._size = 0
         # Whether the current command runs on every node.

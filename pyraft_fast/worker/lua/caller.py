@@ -12,6 +12,8 @@ from pyraft_fast.worker.gate import Caller, Signature
 from pyraft_fast.worker.spec import SPECS
 from pyraft_fast.worker.words import Words
 
+UNKNOWN: Final = "Unknown Redis command called from script"
+
 
 class ScriptCaller(Caller):
     """The sender of `redis.call`. `acting` is the restricted user who runs the script, if any."""
@@ -27,7 +29,7 @@ class ScriptCaller(Caller):
             return CommandError("Wrong number of args calling Redis command from script")
         if words[0].lower() in SPECS:
             return CommandError("This Redis command is not allowed from script")
-        return CommandError("Unknown Redis command called from script")
+        return CommandError(UNKNOWN)
 
     def denial(self, command: Signature, words: Words) -> RaftException | None:
         error = None if self._acting is None else denial_in_script(*self._acting, words)

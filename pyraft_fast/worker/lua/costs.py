@@ -22,7 +22,7 @@ from pyraft_fast.worker.data.scans import SMALL
 from pyraft_fast.worker.data.store import Context
 from pyraft_fast.worker.spec import SPECS
 from pyraft_fast.worker.types import Stream
-from pyraft_fast.worker.words import Words, integer, option, read_scan
+from pyraft_fast.worker.words import NOVALUES, Words, integer, option, read_scan
 
 Price = Callable[[Any, Words, Any], int]  # of the node, the command, and its reply or None
 
@@ -137,5 +137,6 @@ def page(context: Context, words: Words, reply: Any) -> int:
     is_keyspace = words[0].lower() == "scan"
     size = len(context.store.data) if is_keyspace else size_of(context, words[1])
     if reply is not None and size > SMALL:
-        size = min(size, read_scan(words, 2 if is_keyspace else 3, is_keyspace)[1])
+        options = read_scan(words, 2, "TYPE") if is_keyspace else read_scan(words, 3, NOVALUES)
+        size = min(size, options[1])
     return 200 + 12 * size

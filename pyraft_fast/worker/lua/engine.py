@@ -9,6 +9,7 @@ received are replayed. Only this second run can fail for lack of memory.
 from __future__ import annotations
 
 import hashlib
+import logging
 import threading
 from functools import partial
 from importlib import resources
@@ -26,7 +27,11 @@ from pyraft_fast.worker.lua import libraries
 from pyraft_fast.worker.lua.values import packed, unpacked
 from pyraft_fast.worker.words import text as word_of
 
-REDIS_VERSION: Final = (7, 0, 0)  # the version that scripts see
+REDIS_VERSIONS: Final = ((7, 0, 0), (7, 4, 0))  # as scripts see it before NEWER_LEVEL, and from it
+NEWER_LEVEL: Final = 4  # it also brought `server` in libraries, `redis.log` and a laxer cjson
+LOG_LINES_MAX: Final = 10  # for each run of a script
+LOG_CHARS_MAX: Final = 1000
+LOG_LEVELS: Final = (logging.DEBUG, logging.DEBUG, logging.INFO, logging.WARNING)
 SHARED_BYTES_MAX: Final = SCRIPT_MEMORY_BYTES_MAX // 4
 METERED_LEVEL: Final = 3  # the agreement level from which scripts pay for the work they cause
 COMPILED_MAX: Final = 1024  # scripts that an interpreter keeps
@@ -59,11 +64,21 @@ def _may_call(running: libraries.Random, *words: Any) -> Any:
     return running.journal.may_call(texts)
 
 
+def _log(running: libraries.Random, level: Any, text: bytes) -> None:
+    """`redis.log`. Every node writes the line, and writes it again when it replays its log."""
+    journal = running.journal
+    journal.lines_logged += 1
+    if journal.lines_logged <= LOG_LINES_MAX:
+        shown = text[:LOG_CHARS_MAX].decode(errors="replace")
+        logging.getLogger("pyraft_fast.scripts").log(LOG_LEVELS[int(level)], "script: %r", shown)
+
+
 class Interpreter:
     """One Lua state with the sandbox in it."""
 
-    def __init__(self, memory_bytes_max: int, is_metered: bool = False) -> None:
-        self.is_metered = is_metered
+    def __init__(self, memory_bytes_max: int, level: int = 0) -> None:
+        self.level = level
+        is_metered, version = level >= METERED_LEVEL, REDIS_VERSIONS[level >= NEWER_LEVEL]
         self._too_long = f"ERR the script was ended after {SCRIPT_STEPS_MAX} steps"
         too_long = self._too_long.encode()
         self._state = State(memory_bytes_max, SCRIPT_STEPS_MAX, too_long, is_metered)
@@ -82,14 +97,16 @@ class Interpreter:
             b"double_of": libraries.double_of,
             b"may_call": libraries.answering(partial(_may_call, self._random)),
             b"level3": SOURCES["level3"] if is_metered else None,
+            b"level4": level >= NEWER_LEVEL,
+            b"log": partial(_log, self._random),
             b"json": SOURCES["json"],
             b"msgpack": SOURCES["msgpack"],
             b"text_bytes_max": SCRIPT_TEXT_BYTES_MAX,
             b"out_of_memory": OUT_OF_MEMORY.encode(),
             b"too_long": too_long,
-            b"version": ".".join(map(str, REDIS_VERSION)).encode(),
+            b"version": ".".join(map(str, version)).encode(),
             b"flags": {flag.encode(): True for flag in FLAGS},
-            b"version_number": REDIS_VERSION[0] << 16 | REDIS_VERSION[1] << 8 | REDIS_VERSION[2],
+            b"version_number": version[0] << 16 | version[1] << 8 | version[2],
         }
         self._compile, self._run, self._run_library = self._state.load(
             SOURCES["sandbox"], b"=sandbox", host
@@ -145,7 +162,9 @@ class Journal:
     """Records the replies that a script receives, to replay them if it has to start over."""
 
     def __init__(self, level: int) -> None:
+        self.level = level
         self.is_metered = level >= METERED_LEVEL
+        self.lines_logged = 0
         self.is_runaway = False  # the script was stopped at the step limit
         self.steps = 0  # the cost of the last command, which `call` adds to; see `costs`
         self._seed = -1
@@ -208,16 +227,16 @@ class Engine:
     def __init__(self) -> None:
         self._own: Any = threading.local()
 
-    def _interpreter(self, is_metered: bool) -> Interpreter:
+    def _interpreter(self, level: int) -> Interpreter:
         shared: Interpreter | None = getattr(self._own, "shared", None)
-        if shared is None or shared.is_full or shared.is_metered != is_metered:
-            shared = self._own.shared = Interpreter(SHARED_BYTES_MAX, is_metered)
+        if shared is None or shared.is_full or shared.level != level:
+            shared = self._own.shared = Interpreter(SHARED_BYTES_MAX, level)
         return shared
 
     def check(self, sha: str, text: str, level: int) -> None:
         """Raise CommandError if a script does not compile."""
         try:
-            return self._interpreter(level >= METERED_LEVEL).check(sha, text)
+            return self._interpreter(level).check(sha, text)
         except NoRoom:
             self._own.shared = None
         try:
@@ -240,14 +259,14 @@ class Engine:
         the library's functions.
         """
         try:
-            return self._interpreter(journal.is_metered).run(
+            return self._interpreter(journal.level).run(
                 sha, text, keys, arguments, journal, function
             )
         except NoRoom:
             self._own.shared = None
         journal.begin_anew()
         try:
-            own = Interpreter(SCRIPT_MEMORY_BYTES_MAX, journal.is_metered)
+            own = Interpreter(SCRIPT_MEMORY_BYTES_MAX, journal.level)
             return own.run(sha, text, keys, arguments, journal, function)
         except NoRoom:
             raise _too_large() from None

@@ -174,6 +174,21 @@ local function log(level, ...)
   end
 end
 
+if host.level4 then -- earlier levels must take the same number of steps as they did
+  log = function(level, ...)
+    if select("#", ...) == 0 then error("redis.log() requires two arguments or more.", 2) end
+    if type(level) ~= "number" then error("First argument must be a number (log level).", 2) end
+    if not (level >= 0 and level <= 3) then error("Invalid debug level.", 2) end
+    local parts = {}
+    for _, part in ipairs({ ... }) do
+      if type(part) == "string" or type(part) == "number" then
+        parts[#parts + 1] = sub(part, 1, 1000)
+      end
+    end
+    host.log(level, table.concat(parts, " "))
+  end
+end
+
 local function setresp(...)
   local version = ...
   if select("#", ...) ~= 1 then error("redis.setresp() requires one argument.", 2) end
@@ -305,12 +320,17 @@ local while_loading = shielded(setmetatable({
   REDIS_VERSION = host.version, REDIS_VERSION_NUM = host.version_number,
 }, { __index = no_global }))
 
+-- Valkey's libraries say `server` instead of `redis`.
+local valkey_names = setmetatable({ server = while_loading }, { __index = no_global })
+local beneath_library = { __index = host.level4 and valkey_names or no_global }
+
 local function part(name) return assert(loadstring(host[name], "=" .. name)) end
 
 local texts = search()
 texts.rep, texts.dump = bounded_rep, false
 
-local new_json = part("json")
+local json_of = part("json")
+local new_json = host.level4 and function(null) return json_of(null, true) end or json_of
 local json, json_settings, reset_json = new_json(newproxy())
 local base = {
   _VERSION = _VERSION, assert = assert, error = error, ipairs = ipairs, rawequal = rawequal,
@@ -428,7 +448,7 @@ local function run_library(library, name, keys, argv)
   local own = { redis = while_loading }
   local load = scripts[library]
   setfenv(load, environment_of(own))
-  setmetatable(own, { __index = no_global })
+  setmetatable(own, beneath_library)
   registered = { by_name = {} }
   local function work()
     load()

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._memory import Uses, Using
 from pyraft_fast.worker.notifications.channels import Channels
-from pyraft_fast.worker.notifications.events import EXPIRED, Events
+from pyraft_fast.worker.notifications.events import EXPIRED, GENERIC, HASH, Events
 from pyraft_fast.worker.spec import CommandSpec
 from pyraft_fast.worker.syntax import NO_KEYS, ONE_KEY
 from pyraft_fast.worker.words import Handler, Words
@@ -103,6 +103,17 @@ class Changes:
             return
         if self.is_heard:
             self.events.tell(database, EXPIRED, "expired", key)
+        if self._is_tracked and not self._is_noting:
+            self.tracking.changed([key], by_command=False)
+
+    def fields_expired(self, key: Key, database: int, is_gone: bool) -> None:
+        """Report that fields of a hash have expired, and whether they were its last."""
+        if self.hides_expiry is not None and self.hides_expiry(key):
+            return
+        if self.is_heard:
+            self.events.tell(database, HASH, "hexpired", key)
+            if is_gone:
+                self.events.tell(database, GENERIC, "del", key)
         if self._is_tracked and not self._is_noting:
             self.tracking.changed([key], by_command=False)
 

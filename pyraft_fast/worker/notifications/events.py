@@ -149,17 +149,6 @@ set_bits: Final = when("setbit", _writes_bits)
 
 
 @Rule
-def set_string(look: Look, reply: Any) -> Iterator[Event]:
-    """For SET."""
-    key, options = look.words[1], _upper(look.words[3:])
-    if ("NX" in options and key in look.was) or ("XX" in options and key not in look.was):
-        return
-    yield from look.changed(key, STRING, "set")
-    if not ENDS.isdisjoint(options):
-        yield GENERIC, "expire", key
-
-
-@Rule
 def set_expiring(look: Look, reply: Any) -> Iterator[Event]:
     """For SETEX and PSETEX."""
     yield from look.changed(look.words[1], STRING, "set")
@@ -199,6 +188,13 @@ def deleted(look: Look, reply: Any) -> Iterator[Event]:
     for key in dict.fromkeys(look.words[1:]):
         if key in look.was:
             yield GENERIC, "del", key
+
+
+@Rule
+def removed(look: Look, reply: Any) -> Iterator[Event]:
+    """For a command that returns whether it has deleted its key."""
+    if reply:
+        yield GENERIC, "del", look.words[1]
 
 
 @Rule

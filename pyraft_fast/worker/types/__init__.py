@@ -6,6 +6,7 @@ handlers. No order depends on hash randomisation. A hash is a plain `dict`.
 
 from __future__ import annotations
 
+from pyraft_fast.worker.types.hashes import ExpiringHash
 from pyraft_fast.worker.types.lists import RedisList
 from pyraft_fast.worker.types.longlists import LongList
 from pyraft_fast.worker.types.pairs import ByKey, FlatMap, Pairs
@@ -15,6 +16,7 @@ from pyraft_fast.worker.types.trees import TreeNode
 from pyraft_fast.worker.types.zsets import SortedSet
 
 __all__ = [
-    "ByKey", "FlatMap", "LongList", "Members", "Pairs", "RedisList", "RedisSet", "SortedSet",
+    "ByKey", "ExpiringHash",
+    "FlatMap", "LongList", "Members", "Pairs", "RedisList", "RedisSet", "SortedSet",
     "Stream", "TreeNode",
 ]  # fmt: skip

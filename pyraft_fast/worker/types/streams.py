@@ -29,11 +29,12 @@ Entry = tuple[Any, ...]
 class Consumer:
     """A member of a group. `pending` holds the ids that it has not acknowledged."""
 
-    __slots__ = ("name", "pending", "seen_ms")
+    __slots__ = ("active_ms", "name", "pending", "seen_ms")
 
-    def __init__(self, name: str, seen_ms: int) -> None:
+    def __init__(self, name: str, seen_ms: int, active_ms: int = 0) -> None:
         self.name = name
         self.seen_ms = seen_ms  # like all times here, by the log's clock
+        self.active_ms = active_ms  # when it last got an entry; 0 if never, or before level 4
         self.pending = Blocks()
 
 
@@ -95,7 +96,8 @@ class Group:
     def copy(self) -> Group:
         """A copy."""
         twin = Group(self.last_id, self.read)
-        twin.consumers = {name: Consumer(name, one.seen_ms) for name, one in self.consumers.items()}
+        for name, one in self.consumers.items():
+            twin.consumers[name] = Consumer(name, one.seen_ms, one.active_ms)
         for entry_id in self.pending.between(0):
             known = self.deliveries[entry_id]
             consumer = twin.consumers[known.consumer.name]
