@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from pyraft_fast.address import parse_ensemble
 from tests.scenarios.load import Load
 from tests.simulator.cluster import Cluster, Node
@@ -122,3 +124,14 @@ def test_an_observer_does_not_found_a_cluster() -> None:
         cluster.start(node)
         cluster.run_until(lambda: node.fatal)
         assert "a node without a vote cannot found a cluster" in node.fatal
+
+
+@pytest.mark.parametrize("is_taken", [False, True])
+def test_a_node_that_advertises_a_wrong_address_is_kept_out_and_told_why(is_taken: bool) -> None:
+    with Cluster(2) as cluster:
+        node = cluster.new_node()
+        node.addr = cluster.follower().addr if is_taken else NOWHERE[0][1]
+        cluster.start(node, join=[cluster.leader()])
+        advice = "start node 3 with -a set to the address at which others reach it"
+        cluster.run_until(lambda: advice in node.log)
+        assert list(cluster.leader().addresses) == ["1", "2"]

@@ -121,3 +121,14 @@ def test_a_follower_that_fell_behind_the_log_gets_a_snapshot() -> None:
             assert reader.call("lrange", "list", 0, -1) == ["a", "b", "c"]
             assert reader.call("ttl", "expires") == client.call("ttl", "expires") > 0
         assert "snapshot" in absent.log
+
+
+def test_a_program_sees_who_leads_and_how_long_a_member_has_been_silent(cluster: Cluster) -> None:
+    leader, (follower, silent) = cluster.leader(), cluster.followers()
+    assert (leader.host.state, follower.host.state) == ("l", "f")
+    assert follower.host.leader == leader.nid and follower.host.peers[leader.nid].state == "l"
+    assert follower.host.get_pending_time() is None
+    assert leader.host.get_pending_time() <= HEARTBEAT_SECONDS
+    cluster.pause(silent)
+    cluster.run(3)
+    assert 2 <= leader.host.get_pending_time() <= 3 + HEARTBEAT_SECONDS  # up to a second old

@@ -88,3 +88,38 @@ def test_a_write_is_answered_in_time_while_consensus_is_paused(cluster: Cluster)
     assert reply.seconds <= ANSWER_SECONDS
     cluster.resume()
     cluster.run_until(lambda: cluster.client().call("get", "n") == "1")
+
+
+OTHER_COMMANDS = (
+    "blpop queue 1", "watch key", "publish channel text", "subscribe channel", "script load return",
+    "eval return 0", "eval_ro return 0", "setnx before 2", "acl setuser ann", "wait 1 1000",
+    "config set notify-keyspace-events KEA", "raft transfer", "raft node remove nobody",
+    "raft node add 4 10.0.0.4:5000", "raft shutdown all", "raft.upgrade", "raft.clock",
+    "pubsub numsub channel", "sentinel failover mymaster", "checkpoint",
+)  # fmt: skip
+
+
+@pytest.mark.parametrize("digests", ["sampled", "all"])
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_every_kind_of_command_is_answered_in_time(role: str, digests: str) -> None:
+    with Cluster(digests=digests) as cluster:
+        node = isolate(cluster, role, "cut")
+        replies = {line: cluster.client(node).send(*line.split()) for line in OTHER_COMMANDS}
+        transaction = cluster.client(node)
+        for line in ("multi", "incr n", "exec"):
+            replies[line] = transaction.send(*line.split())
+        assert not {line for line, reply in replies.items() if reply.seconds > ANSWER_SECONDS}
+        assert not any(reply.error.startswith("ERR unknown") for reply in replies.values())
+
+
+def test_a_node_that_starts_without_a_leader_refuses_data_but_can_be_inspected(
+    cluster: Cluster,
+) -> None:
+    """The times are those of docs/limits.md."""
+    cluster.client().call("set", "key", "value")
+    cluster.run(1)
+    cluster.kill(*cluster.nodes)
+    node = cluster.start(cluster.nodes[0])
+    read, ping = (cluster.client(node).send(*words) for words in (("get", "key"), ("ping",)))
+    assert ping.result() == "PONG" and ping.seconds == pytest.approx(0.8, abs=0.06)
+    assert read.error.startswith("CLUSTERDOWN") and read.seconds == pytest.approx(1.6, abs=0.06)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pyraft_fast.errors import Unavailable
 from tests.scenarios.load import Load
 from tests.simulator.cluster import Client, Cluster, Node, Reply
 
@@ -162,3 +163,18 @@ def test_histories_of_lease_reads_are_linearizable(fault: str) -> None:
             cluster.resume()
             leader.start()  # unless it runs
         assert all(node.facts["reads_lease"] > 0 for node in cluster.nodes)
+
+
+def test_catch_up_makes_a_local_read_current_or_fails() -> None:
+    with Cluster(reads="local") as cluster:
+        node, writer = cluster.follower(), cluster.client()
+        cluster.cut(node)
+        writer.call("set", "k", "1")
+        assert cluster.request(node, "get", "k") is None
+        with pytest.raises(Unavailable):
+            cluster.wait(node.host.catch_up())
+        cluster.heal()
+        cluster.wait_ready()
+        writer.call("set", "k", "2")
+        cluster.wait(node.host.catch_up())
+        assert cluster.request(node, "get", "k") == "2"
