@@ -32,6 +32,9 @@ SOURCES: Final = sorted(tests.BY_MYPYC)
 TYPED: Final = sorted((ROOT / "pyraft_fast").glob("*/**/*.pxd"))  # one per Cython module
 REPLACED: Final = (  # tests that lower limits or replace parts
     "tests/core/test_uncommitted.py::test_the_number_of_entries_is_bounded_too",
+    "tests/scenarios/test_laggards.py::test_a_damaged_snapshot_is_replaced_before_a_node_gets_it",
+    "tests/scenarios/test_laggards.py::test_a_dead_node_catches_up_from_the_tail",
+    "tests/scenarios/test_laggards.py::test_the_leader_keeps_more_than_the_tail_for_a_paused_node",
     "tests/worker/test_commands.py::test_values_past_the_bulk_limit_are_refused",
     "tests/worker/test_patterns.py::test_a_search_that_would_not_end_is_ended",
     "tests/worker/test_script_limits.py",
@@ -47,6 +50,7 @@ REPEATED: Final = {  # tests that start nodes as processes already run them comp
     "storage": [f"tests/storage/test_{name}.py" for name in ("wal", "wal_crash")],
     "consensus": [f"tests/consensus/test_{name}.py" for name in ("publish", "ticking")],
     "handlers": ["tests/worker"],
+    "scenarios": ["tests/scenarios"],
     "serving": [
         "tests/test_turn.py",
         *(
