@@ -72,9 +72,9 @@ def test_a_call_of_the_program_is_answered_in_time(
     assert cluster.now - began <= ANSWER_SECONDS
 
 
-def test_a_write_is_answered_in_time_while_all_disks_hang(cluster: Cluster) -> None:
-    for node in cluster.nodes:
-        node.disk_delay = (4.0, 4.0)
+def test_a_write_is_answered_in_time_while_a_needed_disk_hangs(cluster: Cluster) -> None:
+    cluster.kill(cluster.follower())
+    cluster.leader().disk_delay = (4.0, 4.0)
     reply = cluster.client().send("incr", "n")
     assert reply.error.startswith("UNCERTAIN")
     assert reply.seconds <= ANSWER_SECONDS
