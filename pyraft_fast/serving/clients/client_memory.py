@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Mapping
 from typing import Any, Final
 
 logger = logging.getLogger(__name__)
 
 WARN_AGAIN_SECONDS: Final = 60.0
-RELEASE_SECONDS: Final = 0.005  # a transport frees its buffers in the next turn of the loop
 
 
 def unsent_bytes(client: Any) -> int:
@@ -26,16 +25,16 @@ def buffered_bytes(client: Any) -> int:
 class ClientMemory:
     """Disconnects the clients with the largest buffers while all together exceed the limit.
 
-    `clients` is a live view of the connections. Loop thread only.
+    `clients` holds the connections by id. Loop thread only.
     """
 
-    def __init__(self, clients: Iterable[Any], stats: Any, loop: Any) -> None:
+    def __init__(self, clients: Mapping[int, Any], stats: Any, loop: Any) -> None:
         self._clients = clients
         self._stats = stats
         self._loop = loop
         self.bytes_max = 0  # 0 sets no limit
         self._estimate_bytes = 0  # the last total, plus the large replies since then
-        self._releasing = 0  # evicted clients whose buffers may not be free yet
+        self._evicted: set[int] = set()  # their buffers are free once they have left `clients`
         self._warned_at = -WARN_AGAIN_SECONDS
 
     def grew(self, size: int) -> None:
@@ -55,7 +54,7 @@ class ClientMemory:
         # As in Redis, exempt clients do not count either. The links between groups are exempt.
         sizes = {
             client: size
-            for client in self._clients
+            for client in self._clients.values()
             if (size := buffered_bytes(client))
             and client.is_evictable
             and client.last_command != "raft.link"
@@ -67,12 +66,12 @@ class ClientMemory:
             total -= sizes[client]
             self._evict(client, sizes[client])
         self._estimate_bytes = total
-        return self._releasing > 0
+        self._evicted = {number for number in self._evicted if number in self._clients}
+        return bool(self._evicted)
 
     def _evict(self, client: Any, size: int) -> None:
         client.abort()
-        self._releasing += 1
-        self._loop.call_later(RELEASE_SECONDS, self._released)
+        self._evicted.add(client.id)
         self._stats.evicted += 1
         if self._loop.time() - self._warned_at >= WARN_AGAIN_SECONDS:
             self._warned_at = self._loop.time()
@@ -81,6 +80,3 @@ class ClientMemory:
                 "maxmemory-clients; evicted_clients in INFO counts any others",
                 client.peer, f"{size:,}",
             )  # fmt: skip
-
-    def _released(self) -> None:
-        self._releasing -= 1

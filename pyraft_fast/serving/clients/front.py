@@ -71,7 +71,7 @@ class Front:
         self.clock = loop.time()  # advances once a second
         self._ids = 0
         self.clients_max = CLIENTS_MAX
-        self.memory = ClientMemory(self.clients.values(), self.stats, loop)
+        self.memory = ClientMemory(self.clients, self.stats, loop)
 
     def limit_clients(self, settings: Settings) -> None:
         """Take over the limits on the number of clients and on their memory."""
