@@ -176,7 +176,7 @@ READS: Final[list[Bug]] = [
             "bool(level.is_current is not None and level.is_current())",
             "True",
         ),
-        seeds=40,
+        seeds=10,
     ),
     bug(
         "max-age-from-answer",

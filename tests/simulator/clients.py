@@ -213,18 +213,27 @@ class Clients:
             row = service.front.rows.find_at(0, pending.kind)
             row.idle_score = 48  # guess that such writes change nothing, rightly or not
         self.entered += 1
-        if pending.kind == "get" and self.entered % 2:  # as from a thread of the program
-            answer = service.direct.run(words, parse_level(pending.level))
-            if answer is not None:
-                self.simulation.count("direct read")
-                pending.index = service.shard.applier.index
-                future.set(answer.value)
-                return
+        if pending.kind == "get" and self.entered % 2 and self._read_directly(pending, future):
+            return
         call = SimCall(words, 0, future)
         call.pending = pending
         call.level = service.shard.read_queue.level(parse_level(pending.level))
         service.call(call)
         service.shard.settle()
+
+    def _read_directly(self, pending: Pending, future: Future) -> bool:
+        """Try to read as a thread of the program does."""
+        service = pending.machine.service
+        service.direct._look_up("get")  # as an earlier read would have had it done
+        answer = service.direct.run(["get", pending.key], parse_level(pending.level))
+        if answer is None:
+            return False
+        self.simulation.count("direct read")
+        pending.index = service.shard.applier.index
+        newest = self.simulation.checks.steps.newest_applied
+        require(pending.level not in JUDGED or pending.index >= newest, "a direct read is current")
+        future.set(answer.value)
+        return True
 
     def _answered(self, pending: Pending, value: Any) -> None:
         if pending.is_over:
