@@ -137,6 +137,8 @@ def on_read_reply(raft: State, message: Message) -> None:
     """Handle the leader's answer to READ. A granted index is always in the leader's own term."""
     if message.flag and message.index <= raft.log.commit:
         committed.check_term(raft, message.index, message.term)
+    elif message.flag and raft.leader and raft.log.term(message.index) == message.term:
+        raft.commit_to(message.index)  # or the read would wait for this node's own disk
     raft.reads.on_reply(message)
 
 

@@ -6,7 +6,8 @@ may be in flight, and confirming one confirms all earlier ones. A new leader mus
 entry of its own term, because until then it may not know what its predecessors committed.
 
 A lease read skips the round while the leader holds a lease (see `leases`). Followers bundle their
-reads and ask the leader. A read that cannot get an index is reported as failed, so no read is
+reads and ask the leader. Among three voters, that request is a majority's confirmation in itself
+(`Reads.answer_voters`). A read that cannot get an index is reported as failed, so no read is
 forgotten and none is answered by a deposed leader.
 """
 
@@ -74,6 +75,7 @@ class Reads:
         "_bundle_number",
         "_bundles",
         "_rounds",
+        "_unconfirmed_ms",
         "by_lease",
         "clock_ms",
         "done",
@@ -88,7 +90,8 @@ class Reads:
         self.done: list[ReadState] = []
         self.failed: list[int] = []
         self.number = 0  # of the newest round
-        self.clock_ms = 0  # the latest cluster time handed out with an answer
+        self.clock_ms = 0  # the latest cluster time handed out that a majority has seen
+        self._unconfirmed_ms = 0  # the latest one handed out before a majority was known to have it
         self._rounds: deque[_Round] = deque()
         self._bundles: dict[int, _Bundle] = {}
         self._bundle_number = first_bundle  # must not repeat across restarts
@@ -112,9 +115,30 @@ class Reads:
         if not newest:
             return NO_LEASE
         clock_ms = max(self.clock_ms, newest[0].time_ms, raft.lease.clock_ms(raft))
+        if clock_ms < self._unconfirmed_ms:
+            return NO_LEASE  # it could show a key that a follower's read has seen expire
         clock_ms = _cap_at_next_entry(raft, clock_ms)
         self.clock_ms = max(self.clock_ms, clock_ms)
         return PublishedLease(commit, clock_ms, until_ms, not raft.voting_peers)
+
+    def answer_voters(self, raft: State) -> None:
+        """Answer without a round each follower that makes a majority with this leader.
+
+        The follower was in this term when it asked, after its reads began, and the leader still is.
+        So no later leader had been elected when they began. The follower takes the answer only in
+        the same term, and by then both know its cluster time, as a majority does after a round.
+        """
+        if len(raft.voting_peers) > 2 or not raft.is_voter or raft.log.commit < raft.term_start:
+            return
+        asks, self.waiting = self.waiting, []
+        for nid, incarnation, context in asks:
+            peer = raft.progress.get(nid)
+            if peer is None or not peer.is_voter or peer.incarnation != incarnation:
+                self.waiting.append((nid, incarnation, context))
+                continue
+            clock_ms = self._unconfirmed_ms = _cap_at_next_entry(raft, raft.clock_ms)
+            done = _Round(self.number, raft.log.commit, clock_ms, [])
+            self._answer(raft, nid, incarnation, context, done)
 
     def begin_round(self, raft: State) -> bool:
         """Start a round for the waiting reads. Returns whether peers must confirm it."""

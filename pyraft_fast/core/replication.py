@@ -58,6 +58,8 @@ def replicate(raft: State) -> None:
     reads = raft.reads
     if reads.by_lease:
         reads.answer_by_lease(raft)
+    if reads.waiting:
+        reads.answer_voters(raft)
     if reads.waiting and reads.begin_round(raft):
         for peer in raft.voting_peers:
             send_heartbeat(raft, peer, True)

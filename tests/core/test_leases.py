@@ -264,12 +264,12 @@ def test_6_4_1_a_follower_asks_for_each_sort_of_read_apart() -> None:
     assert [state.context for state in obey(raft).reads] == [1, 3]
 
 
-def test_6_4_1_a_leader_answers_a_followers_lease_read_at_once() -> None:
-    raft = leased(raft_of())
-    raft.step(message(MessageKind.READ, "3", raft.term, context=4, flag=True))
+def test_6_4_1_a_leader_answers_a_learners_lease_read_at_once() -> None:
+    raft = leased(raft_of(membership=members(3, learners=1)))
+    raft.step(message(MessageKind.READ, "4", raft.term, context=4, flag=True))
     (reply,) = obey(raft).send_now
     assert (reply.kind, reply.context, reply.flag) == (MessageKind.READ_REPLY, 4, True)
-    raft.step(message(MessageKind.READ, "3", raft.term, context=5))
+    raft.step(message(MessageKind.READ, "4", raft.term, context=5))
     assert {m.kind for m in obey(raft).send_now} == {MessageKind.HEARTBEAT}
 
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from pyraft_fast._entry import KIND_COMMANDS
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.raft import Raft
-from pyraft_fast.core.reads import ROUNDS_MAX
+from pyraft_fast.core.reads import NO_LEASE, ROUNDS_MAX
 from pyraft_fast.core.work import ReadState, Role
 from tests.core.cluster import Cluster, Node
 from tests.core.single import CONFIG, accept, lead, members, message, obey, raft_of, tick
@@ -228,6 +230,74 @@ def test_6_4_a_follower_asks_the_leader_once_for_all_its_reads() -> None:
     cluster.settle()
     assert node.done == contexts
     assert [m.kind for m in seen].count(MessageKind.READ) == 1
+
+
+def asked_by(raft: Raft, nid: str, **fields: int) -> list[tuple[str, str]]:
+    """What a leader sends when `nid` asks for a read index, besides news of commits."""
+    raft.step(message(MessageKind.READ, nid, raft.term, context=9, **fields))
+    return [(m.kind.name, m.to) for m in obey(raft).send_now if m.flag]
+
+
+def leader_of(voters: int, learners: int = 0) -> Raft:
+    raft = lead(raft_of(membership=members(voters, learners)), granting=("2", "3")[: voters // 2])
+    obey(raft)
+    for nid in raft.progress:
+        accept(raft, nid, raft.log.last)
+    obey(raft)
+    return raft
+
+
+@pytest.mark.parametrize("voters", [2, 3])
+def test_a_follower_that_makes_a_majority_with_the_leader_needs_no_round(voters: int) -> None:
+    assert asked_by(leader_of(voters), "2") == [("READ_REPLY", "2")]
+
+
+@pytest.mark.parametrize(("voters", "learners"), [(4, 0), (5, 0), (3, 1)])
+def test_any_other_node_waits_for_a_round(voters: int, learners: int) -> None:
+    assert {kind for kind, _ in asked_by(leader_of(voters, learners), "4")} == {"HEARTBEAT"}
+
+
+def test_another_incarnation_of_a_voter_waits_for_a_round() -> None:
+    assert {kind for kind, _ in asked_by(leader_of(3), "2", incarnation=99)} == {"HEARTBEAT"}
+
+
+def test_a_leader_without_a_vote_makes_no_majority_with_one_follower() -> None:
+    raft = leader_of(3)
+    for nid in "23":
+        confirm(raft, nid)
+    raft.propose_change("demote", "1", "", 0, 1000)
+    assert {kind for kind, _ in asked_by(raft, "2")} == {"HEARTBEAT"}
+
+
+def test_a_follower_waits_until_the_leader_has_committed_in_its_term() -> None:
+    raft = lead(raft_of())
+    obey(raft)
+    assert asked_by(raft, "2") == []
+    accept(raft, "3", raft.log.last)
+    (reply,) = [m for m in obey(raft).send_now if m.kind == MessageKind.READ_REPLY]
+    assert (reply.flag, reply.index) == (True, raft.term_start)
+
+
+def test_a_lease_pauses_until_a_majority_has_the_time_that_a_follower_was_given() -> None:
+    raft = leader_of(3)
+    raft.steady_ms = 100
+    raft.step(message(MessageKind.HEARTBEAT_REPLY, "2", raft.term, hint=100, clock_ms=1000))
+    assert raft.reads.by_lease_now(raft).clock_ms == 1000
+    tick(raft, now_ms=1010)
+    asked_by(raft, "2")
+    assert raft.reads.by_lease_now(raft) == NO_LEASE
+    raft.read(5, by_lease=True)
+    obey(raft)
+    confirm(raft, "3")
+    assert raft.reads.by_lease_now(raft).clock_ms == 1010
+
+
+@pytest.mark.parametrize(("terms", "commit"), [((1, 2, 2), 2), ((1, 1, 1), 1), ((1,), 1)])
+def test_a_read_index_commits_only_the_leaders_own_entry(terms: tuple[int], commit: int) -> None:
+    raft = raft_of(terms, term=2, commit=1)
+    raft.step(message(MessageKind.HEARTBEAT, "2", 2))
+    raft.step(message(MessageKind.READ_REPLY, "2", 2, index=2, flag=True))
+    assert raft.log.commit == commit
 
 
 def test_6_4_a_follower_without_a_leader_fails_at_once() -> None:

@@ -288,6 +288,40 @@ READS: Final[list[Bug]] = [
         seeds=10,
     ),
     bug(
+        "pair-among-many",
+        "a leader and one follower confirm a read although they are no majority",
+        (f"{_READS}answer_voters", "len(raft.voting_peers) > 2 or ", ""),
+        seeds=40,
+    ),
+    bug(
+        "pair-with-learner",
+        "the request of a node without a vote confirms its own read",
+        (f"{_READS}answer_voters", "not peer.is_voter or ", ""),
+        seeds=300,
+    ),
+    bug(
+        "pair-before-own-term",
+        "a new leader answers a follower before it knows what its predecessors committed",
+        (f"{_READS}answer_voters", " or raft.log.commit < raft.term_start", ""),
+        seeds=300,
+    ),
+    bug(
+        "read-index-commits-any-entry",
+        "a follower commits up to a read index although it has another entry there",
+        (
+            f"{_FOLLOWING}on_read_reply",
+            "raft.log.term(message.index) == message.term",
+            "message.index <= raft.log.last",
+        ),
+        seeds=300,
+    ),
+    bug(
+        "lease-behind-follower",
+        "a lease read has an earlier time than a follower's read before it",
+        (f"{_READS}by_lease_now", "if clock_ms < self._unconfirmed_ms:", "if False:"),
+        seeds=40,
+    ),
+    bug(
         "read-number-used-twice",
         "a restarted node counts its questions from 0 and takes answers to its former life",
         (f"{_READS}__init__", "self._bundle_number = first_bundle", "self._bundle_number = 0"),

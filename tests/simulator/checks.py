@@ -224,6 +224,11 @@ class Checks:
         )  # fmt: skip
 
     @loud
+    def telling_time(self, raft: CheckedRaft, message: Message) -> None:
+        """Called when a leader answers another node's read."""
+        self.steps.telling_time(raft, message.clock_ms)
+
+    @loud
     def began(self, raft: CheckedRaft) -> None:
         """Called when a node starts."""
         self.steps.began(raft)
@@ -439,6 +444,8 @@ class CheckedDriver(Driver):
                 NOW[-1].sending(self.raft, message)  # type: ignore[arg-type]
             elif message.kind == MessageKind.APPEND_REPLY and message.flag:
                 NOW[-1].acknowledging(self.raft, message)  # type: ignore[arg-type]
+            elif message.kind == MessageKind.READ_REPLY and message.flag:
+                NOW[-1].telling_time(self.raft, message)  # type: ignore[arg-type]
         super()._send(outgoing)
 
 

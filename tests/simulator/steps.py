@@ -128,7 +128,8 @@ class Steps:
     def answered(self, raft: Raft, nid: str, context: int) -> None:
         """Check that a majority has recognised this leader since the read index was requested.
 
-        For a lease read, it is enough that they did so within the lease period.
+        The request itself counts for its sender. For a lease read, it is enough that they did so
+        within the lease period.
         """
         term, by_lease, since = self.reads.pop((raft.incarnation, nid, context), (0, False, 0.0))
         if term != raft.term or raft.role is not Role.LEADER:
@@ -140,10 +141,19 @@ class Steps:
             member.nid
             for member in voters
             if member.incarnation == raft.incarnation
+            or member.nid == nid
             or self.heard.get((member.incarnation, raft.nid, term), -1.0) >= since
         ]
         require(2 * len(followed) > len(voters), "reads are confirmed by a majority",
                 raft.nid, term, context, by_lease, followed)  # fmt: skip
+
+    def telling_time(self, raft: Raft, clock_ms: int) -> None:
+        """Check that a leader's published lease is not behind the time that it gives a follower."""
+        child = self.checks.simulation.machines[raft.nid].child
+        words = None if child is None else child.ring.posted()
+        require(not words or not words[2] or words[1] >= clock_ms,
+                "a lease does not show keys that another read saw expire",
+                raft.nid, words, clock_ms)  # fmt: skip
 
     def applied(self, nid: str, head: Header) -> None:
         """Check that other nodes' live leases cover an entry that clients of `nid` can now see."""

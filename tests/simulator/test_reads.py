@@ -124,3 +124,35 @@ def test_one_call_can_ask_for_a_stronger_level_than_its_node_has(command: str) -
             cluster.wait(strict("pen"))
         with pytest.raises(ConfigError, match="not 'soon'"):
             node.host.reading("soon")
+
+
+@pytest.mark.parametrize(("size", "needs_round"), [(3, False), (5, True)])
+def test_a_follower_of_three_voters_needs_no_round(size: int, needs_round: bool) -> None:
+    with Cluster(size) as cluster:
+        leader, client = cluster.leader(), cluster.client(cluster.follower())
+        cluster.client().call("set", "key", "value")
+        rounds = leader.raft.reads.number
+        assert client.call("get", "key") == "value"
+        assert leader.raft.reads.number == rounds + needs_round
+
+
+@pytest.mark.parametrize(
+    ("size", "observes", "bug"),
+    [(5, False, ""), (3, True, ""), (5, False, "pair-among-many"), (3, True, "pair-with-learner")],
+)
+def test_a_deposed_leader_confirms_no_read_of_a_node_that_was_cut_off_with_it(
+    size: int, observes: bool, bug: str
+) -> None:
+    caught = pytest.raises(Broken) if bug else nullcontext()
+    with caught, named(bug).apply() if bug else nullcontext(), Cluster(size) as cluster:
+        leader = cluster.leader()
+        node = cluster.add(observer=True) if observes else cluster.follower()
+        cluster.wait_ready()
+        client = cluster.client(node)
+        client.call("set", "key", "old")
+        cluster.pause(leader, node)  # so that neither notices the time pass
+        cluster.cut(leader, node)
+        cluster.client().call("set", "key", "new")
+        reply = client.send("get", "key")
+        cluster.resume()
+        assert reply.error.startswith("CLUSTERDOWN")
