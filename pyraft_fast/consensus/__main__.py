@@ -15,6 +15,7 @@ import os
 import signal
 import sys
 from collections.abc import Coroutine
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -22,7 +23,7 @@ from pyraft_fast.consensus.node import Node
 from pyraft_fast.consensus.parent import ParentPipe, watch_parent
 from pyraft_fast.consensus.system import OS, ConsensusSystem
 from pyraft_fast.link.loop import new_loop
-from pyraft_fast.link.policy import run_as_batch
+from pyraft_fast.link.policy import has_default_policy, set_batch
 from pyraft_fast.link.spawn import Ends, take_ends
 from pyraft_fast.settings import Settings
 from pyraft_fast.storage.lock import HeldLock
@@ -113,13 +114,11 @@ class Process:
 
 def main() -> None:
     """Run the process."""
-    # Under the default policy, every frame and every finished sync would preempt the serving
-    # process, and each turn would handle one event instead of a batch.
-    run_as_batch()
+    system = replace(OS, set_batch=set_batch) if has_default_policy() else OS
     parent_pid = os.getppid()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
-    process = Process(take_ends(sys.argv[1:]), parent_pid)
+    process = Process(take_ends(sys.argv[1:]), parent_pid, system)
     loop = new_loop()
     asyncio.set_event_loop(loop)
     loop.run_until_complete(process.run())

@@ -40,6 +40,7 @@ from pyraft_fast.consensus.publish import Publisher, SnapshotPlace
 from pyraft_fast.consensus.readiness import PeerReadiness
 from pyraft_fast.consensus.resending import Resending
 from pyraft_fast.consensus.room import Room
+from pyraft_fast.consensus.scheduling import Scheduling
 from pyraft_fast.consensus.serving_side import Intake, Serving, Slot
 from pyraft_fast.consensus.snapshots import Offer, SnapshotFile, SnapshotReceiver, SnapshotSender
 from pyraft_fast.consensus.ticking import TICK_MS, TickCounter
@@ -127,6 +128,7 @@ class Driver:
         self._lasts = deque([0], AGED_TICKS)  # the last index at each recent round of housekeeping
         self._has_released = False  # freed memory could be returned to the system
         self._notice = LeaseNotice(self.raft, self.publisher.post)
+        self._scheduling = Scheduling(self.raft.log, parts.system.set_batch)
         self.transfers = Transfers(self.raft, self._links)
         self.witness = Witness(self.raft)
         self.room = Room(self, self._wal, parts.folder, self._me.nid, parts.system.disk)
@@ -190,6 +192,7 @@ class Driver:
             self.room.check()
             self._release_old()
         self._notice.tick(count)
+        self._scheduling.tick(count)
 
     def _catch_up_ticks(self) -> None:
         """Deliver the ticks that the timer has slept through, before handling an event."""

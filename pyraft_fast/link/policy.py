@@ -6,11 +6,24 @@ import contextlib
 import os
 
 
-def run_as_batch() -> None:
-    """Keep this process from preempting others when it wakes. An idle CPU still runs it at once.
+def has_default_policy() -> bool:
+    """Whether the policy is ours to change. One that the user has chosen is left alone."""
+    try:
+        return os.sched_getscheduler(0) == os.SCHED_OTHER
+    except OSError:
+        return False
 
-    Threads started later inherit this. A policy that the user has chosen is left alone.
+
+def set_batch(is_batch: bool) -> None:
+    """As a batch, this process does not preempt others when it wakes. An idle CPU runs it at once.
+
+    This applies to all its threads, and those started later inherit it.
     """
-    with contextlib.suppress(OSError):  # a sandbox may forbid it, which only costs speed
-        if os.sched_getscheduler(0) == os.SCHED_OTHER:
-            os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+    policy = os.SCHED_BATCH if is_batch else os.SCHED_OTHER
+    try:
+        threads = [int(name) for name in os.listdir("/proc/self/task")]
+    except OSError:  # /proc is not mounted, or every descriptor is in use
+        threads = [0]
+    for thread in threads:
+        with contextlib.suppress(OSError):  # it has ended, or a sandbox forbids the call
+            os.sched_setscheduler(thread, policy, os.sched_param(0))

@@ -49,6 +49,7 @@ class System:
     wake: Callable[[int], None] = _system.wake  # see `ring`
     clear: Callable[[int], None] = _system.clear
     yield_cpu: Callable[[], None] = os.sched_yield
+    set_batch: Callable[[bool], None] = lambda is_batch: None  # only for a process of our own
     exit: Callable[[int], NoReturn] = os._exit
 
 

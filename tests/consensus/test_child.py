@@ -43,15 +43,25 @@ def test_one_node_founds_a_cluster_and_publishes_what_is_proposed(one: FakeServi
     assert voters(one) == ["n1"]
 
 
-def test_every_thread_of_it_wakes_without_pushing_aside_what_runs(one: FakeServing) -> None:
-    assert one.child is not None
-    threads = [int(name) for name in os.listdir(f"/proc/{one.child.pid}/task")]
-    assert len(threads) > 1
-    policies = set()
-    for thread in threads:
-        with contextlib.suppress(ProcessLookupError):  # the thread that prepares a segment ends
-            policies.add(os.sched_getscheduler(thread))
-    assert policies == {os.SCHED_BATCH}
+def test_all_its_threads_run_as_a_batch_under_load_only(one: FakeServing) -> None:
+    def policies() -> set[int]:
+        assert one.child is not None
+        threads = [int(name) for name in os.listdir(f"/proc/{one.child.pid}/task")]
+        assert len(threads) > 1
+        found = set()
+        for thread in threads:
+            with contextlib.suppress(ProcessLookupError):  # the thread that prepares a segment ends
+                found.add(os.sched_getscheduler(thread))
+        return found
+
+    def is_batch_under_load() -> bool:
+        if not one.pending:
+            one.propose(*[["SET", "a", "1"]] * 50)
+        return policies() == {os.SCHED_BATCH}
+
+    assert policies() == {os.SCHED_OTHER}
+    until(is_batch_under_load, one)
+    until(lambda: policies() == {os.SCHED_OTHER}, one)
 
 
 def test_a_read_gets_an_index_that_covers_the_writes_before_it(one: FakeServing) -> None:

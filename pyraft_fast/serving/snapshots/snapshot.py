@@ -28,7 +28,7 @@ from pyraft_fast import common
 from pyraft_fast.errors import RaftException, StorageError
 from pyraft_fast.future import Future
 from pyraft_fast.limits import MIB, SNAPSHOT_ENTRIES_MAX
-from pyraft_fast.link.policy import run_as_batch
+from pyraft_fast.link.policy import has_default_policy, set_batch
 from pyraft_fast.storage.disk import FULL, OS_DISK
 from pyraft_fast.storage.names import TEMPORARY
 from pyraft_fast.storage.snapshot import Meta, snapshot_path, write_snapshot
@@ -263,7 +263,8 @@ def give_way() -> None:
     """Lower this process's priority, so that serving clients comes first."""
     with contextlib.suppress(OSError):
         os.nice(NICENESS)
-    run_as_batch()
+    if has_default_policy():
+        set_batch(True)
 
 
 def close_all_but(kept: int) -> None:
