@@ -179,13 +179,14 @@ def test_a_read_that_calls_its_node_is_treated_as_a_handler(bench: Bench) -> Non
         bench.read_directly().get(0)
 
 
-def test_ctrl_c_reaches_the_caller_and_the_node_goes_on(bench: Bench) -> None:
+@pytest.mark.parametrize("kind", [KeyboardInterrupt, SystemExit])
+def test_a_signal_reaches_the_caller_and_the_node_goes_on(bench: Bench, kind: type) -> None:
     def interrupted() -> None:
         bench.body = lambda: "fine"
-        raise KeyboardInterrupt
+        raise kind
 
     bench.body = interrupted
-    with pytest.raises(KeyboardInterrupt):
+    with pytest.raises(kind):
         bench.read_directly()
     bench.write("set", "k", "2")
     assert bench.read_directly().get(0) == "fine"

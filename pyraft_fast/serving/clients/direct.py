@@ -156,19 +156,17 @@ class DirectReads:
             return error
         except Exception as error:
             return row.failure(error)
-        except NeedsServingThread:
-            raise
-        except BaseException as error:
-            if self._raises(row, words, type(error)):
+        except SystemExit as error:
+            if self._exits(row, words):
                 return row.failure(error)
             raise
 
-    def _raises(self, row: Row, words: list[Any], kind: type[BaseException]) -> bool:
-        """Run a read again, to tell its own exception from that of a signal handler."""
+    def _exits(self, row: Row, words: list[Any]) -> bool:
+        """Run a read again, to tell its own sys.exit() from that of a signal handler."""
         try:
             row.function(self._host, copied(words))
-        except BaseException as error:
-            return type(error) is kind
+        except (Exception, SystemExit, NeedsServingThread) as error:
+            return isinstance(error, SystemExit)
         return False
 
     def _count(self, level: Level, row: Row, words: list[Any], took_ns: int) -> None:
