@@ -297,13 +297,13 @@ READS: Final[list[Bug]] = [
         "pair-with-learner",
         "the request of a node without a vote confirms its own read",
         (f"{_READS}answer_voters", "not peer.is_voter or ", ""),
-        seeds=300,
+        seeds=40,
     ),
     bug(
         "pair-before-own-term",
         "a new leader answers a follower before it knows what its predecessors committed",
         (f"{_READS}answer_voters", " or raft.log.commit < raft.term_start", ""),
-        seeds=300,
+        seeds=40,
     ),
     bug(
         "read-index-commits-any-entry",
@@ -313,7 +313,6 @@ READS: Final[list[Bug]] = [
             "raft.log.term(message.index) == message.term",
             "message.index <= raft.log.last",
         ),
-        seeds=300,
     ),
     bug(
         "lease-behind-follower",

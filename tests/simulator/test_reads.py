@@ -156,3 +156,27 @@ def test_a_deposed_leader_confirms_no_read_of_a_node_that_was_cut_off_with_it(
         reply = client.send("get", "key")
         cluster.resume()
         assert reply.error.startswith("CLUSTERDOWN")
+
+
+@pytest.mark.parametrize("has_bug", [False, True])
+def test_a_read_index_commits_no_entry_of_a_deposed_leader(has_bug: bool) -> None:
+    """After two elections, the leader needs longer to find where the logs part than to answer."""
+    bug = named("read-index-commits-any-entry").apply() if has_bug else nullcontext()
+    with pytest.raises(Broken) if has_bug else nullcontext(), bug, Cluster() as cluster:
+        cluster.run(0.5)
+        old, writer = cluster.leader(), cluster.client()
+        cluster.cut(old)
+        for _ in range(8):
+            writer.send("incr", "lost")
+            cluster.run(0.005)
+        cluster.run_until(lambda: cluster.leader() is not old)
+        cluster.run(0.1)
+        cluster.client().call("raft", "transfer")
+        cluster.client().call("set", "key", "new")
+        cluster.run_until(lambda: old.role != "leader")
+        cluster.heal()
+        replies = []
+        while old.host.store.data.get("key") is None:  # so that one waits when the link is back
+            replies.append(cluster.client(old).send("get", "key"))
+            cluster.run(0.05)
+        assert all(reply.error or reply.result() == "new" for reply in replies)
