@@ -25,7 +25,7 @@ from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
 from pyraft_fast.worker.data.databases import LEVEL
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.reach import reach_of
-from pyraft_fast.worker.spec import Source, Stated, declare
+from pyraft_fast.worker.spec import Source, Stated, mark
 from pyraft_fast.worker.upgrading import NoPins
 from pyraft_fast.worker.waiting import Wait
 from pyraft_fast.worker.words import Handler, Words, arity_error
@@ -290,7 +290,7 @@ class Machines:
 
             handler = write if method.is_write else read
             handler.__doc__ = method.help
-            declare(
+            mark(
                 handler, level=max(LEVEL, release.level),
                 codes=lambda: (
                     release.shape.code(method), reach_of(method.function, release.shape.kind)
@@ -299,14 +299,14 @@ class Machines:
                 is_internal=any(one.is_internal for one in methods.values()), source=Source.MACHINE,
             )  # fmt: skip
             if method.is_write:
-                declare(handler, idle=look, grows=method.grows, applied=run.write)
-                declare(handler, prepare=self._preparing(lineage, release, method))
+                mark(handler, idle=look, grows=method.grows, applied=run.write)
+                mark(handler, prepare=self._preparing(lineage, release, method))
             return handler
 
         earlier = {version: handler_of(version) for version in methods}
         version, newest = earlier.popitem()
         if is_write and lineage.newest.machine.machine_version:
-            declare(newest, stated=Stated(version, earlier))
+            mark(newest, stated=Stated(version, earlier))
         is_open = any(method.more is not None for method in methods.values())
         most = 0 if is_open else max(method.most for method in methods.values())
         return [newest, "we" if is_write else "r", min(leasts.values()), most]

@@ -27,9 +27,7 @@ from pyraft_fast.worker.admin import (
 from pyraft_fast.worker.admin.host import Node
 from pyraft_fast.worker.commands import eviction, once, publishing
 from pyraft_fast.worker.spec import ADMIN, Commands
-from pyraft_fast.worker.words import (
-    Words,
-)
+from pyraft_fast.worker.words import Words, alone, integer  # noqa: F401  # released names
 from pyraft_fast.worker.worker import RespProtocol, Worker
 
 COMMANDS: Final = Commands("server")
@@ -95,6 +93,6 @@ class BaseWorker(Worker):
             acl, acting, cluster, command, config, copies, eviction, info, machine_state, memory,
             once, publishing, raft_control, sentinel,
         ):  # fmt: skip
-            self._add_commands(module.COMMANDS)
-        self._add_commands(COMMANDS)
+            self.handler.update(module.COMMANDS.table())
+        self.handler.update(COMMANDS.table())
         self.set_protocol(RespProtocol())

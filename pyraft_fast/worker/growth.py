@@ -14,7 +14,7 @@ import re
 from typing import Any, Final, TypeVar
 
 from pyraft_fast.worker.data.store import Context
-from pyraft_fast.worker.spec import SPECS, WRITE, CommandSpec, declare
+from pyraft_fast.worker.spec import SPECS, WRITE, CommandSpec, mark
 from pyraft_fast.worker.words import Handler, Words, option
 
 HandlerT = TypeVar("HandlerT", bound=Handler)
@@ -29,7 +29,7 @@ def no_growth(handler: HandlerT) -> HandlerT:
     @no_growth
     def do_forget(node, words): ...
     """
-    declare(handler, grows=False)
+    mark(handler, grows=False)
     return handler
 
 

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from pyraft_fast.worker.data.store import Context
-from pyraft_fast.worker.spec import declare
+from pyraft_fast.worker.spec import mark
 from pyraft_fast.worker.words import Handler, Words
 
 Own = Callable[[Any, Any], Any]  # a user's handler, which usually annotates its words as list[str]
@@ -27,7 +27,7 @@ def idle(answer: Own) -> Callable[[HandlerT], HandlerT]:
     """
 
     def say(handler: HandlerT) -> HandlerT:
-        declare(handler, idle=answer)
+        mark(handler, idle=answer)
         return handler
 
     return say

@@ -12,5 +12,5 @@ class RedisWorker(Worker):
     def __init__(self, addr: str | None = None) -> None:
         super().__init__(addr)
         for module in (*data_commands.MODULES, scripts, functions):
-            self._add_commands(module.COMMANDS)
+            self.handler.update(module.COMMANDS.table())
         self.set_protocol(RespProtocol())

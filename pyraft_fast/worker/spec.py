@@ -160,6 +160,12 @@ class CommandSpec:
         return self.kind in (LOCAL, CONNECTION)
 
     @property
+    def entry(self) -> list[Any]:
+        """Its entry in a handler table, where 0 sets no limit."""
+        flags = "a" if self.local else "we" if self.logged else "r"
+        return [self.function, flags, self.least, max(0, self.most)]
+
+    @property
     def is_built_in(self) -> bool:
         """Whether it is ours, under its own name."""
         return self.source is Source.BUILT_IN and not self.alias_of
@@ -171,8 +177,11 @@ class CommandSpec:
 
     @property
     def arity(self) -> int:
-        """Redis' arity: words with the name, negative for "at least"."""
-        return self.least + 1 if self.most == self.least else -(self.least + 1)
+        """Redis' arity: words with the name, negative for "at least".
+
+        It is -1 for a command without arguments, as in a handler table and in earlier releases.
+        """
+        return self.least + 1 if self.most == self.least > 0 else -(self.least + 1)
 
     @property
     def is_blocking(self) -> bool:
@@ -270,7 +279,7 @@ def not_in_groups(words: Words) -> str:
     return f"{str(words[0]).upper()} is not allowed in cluster mode"
 
 
-def declare(function: Callable[..., Any], **facts: Any) -> None:
+def mark(function: Callable[..., Any], **facts: Any) -> None:
     """Set fields of the spec that a handler will get in a table. Wrappers do not inherit them.
 
     Raises TypeError if it is unhashable or does not support weak references.
@@ -357,6 +366,10 @@ class Commands(dict[str, CommandSpec]):
     def __init__(self, group: str) -> None:
         super().__init__()
         self._group = group
+
+    def table(self) -> dict[str, list[Any]]:
+        """The commands as a handler table."""
+        return {name: spec.entry for name, spec in self.items()}
 
     def read(
         self, syntax: str, since: str, summary: str, **facts: Any

@@ -41,14 +41,8 @@ ARGUMENTS_SHOWN: Final = 128  # characters of an unknown command's words in the 
 _CACHED_MAX: Final = 8192  # spellings of names kept for quick lookup
 
 
-def entry_of(spec: CommandSpec) -> list[Any]:
-    """A command's entry in a handler table."""
-    flags = "a" if spec.local else "we" if spec.logged else "r"
-    return [spec.function, flags, spec.least, max(0, spec.most)]
-
-
 def spec_of(name: str, entry: Any) -> CommandSpec:
-    """The opposite of `entry_of`."""
+    """The spec of an entry in a handler table."""
     function, flags, least, most = entry
     kind = LOCAL if "a" in flags else READ if _LOGGED.isdisjoint(flags) else WRITE
     return spec_for(name, function, kind, least, most if most > 0 else ANY)
@@ -185,10 +179,10 @@ class HandlerDict(dict[str, Any]):
 class Table:
     """Looks up names in a worker's tables, and caches the result until a table changes."""
 
-    __slots__ = ("_find", "_lock", "_made", "_names", "_spelled")
+    __slots__ = ("_find", "_lock", "_made", "_names", "rows")
 
     def __init__(self, find: Callable[[str], Any], names: Callable[[], Iterable[str]]) -> None:
-        self._spelled: dict[str, CommandSpec] = {}  # by name as typed
+        self.rows: dict[str, CommandSpec] = {}  # by name as typed
         # Each spec with what it was made from, so that a change costs only one new spec.
         self._made: dict[str, tuple[list[Any], CommandSpec]] = {}
         self._find = find
@@ -197,7 +191,7 @@ class Table:
 
     def resolve(self, name: str) -> CommandSpec | None:
         """The spec for `name` in any case, or None for unknown names and callbacks."""
-        return self._spelled.get(name) or self._resolve(name)
+        return self.rows.get(name) or self._resolve(name)
 
     def _resolve(self, name: str) -> CommandSpec | None:
         low = name.lower()
@@ -212,19 +206,19 @@ class Table:
                     return None
             if entry is None:
                 return None
-            if max(len(self._spelled), len(self._made)) >= _CACHED_MAX:
-                self._spelled.clear()
+            if max(len(self.rows), len(self._made)) >= _CACHED_MAX:
+                self.rows.clear()
                 self._made.clear()
             parts, made = [id(entry[0]), *entry[1:], declared(entry[0])], self._made.get(low)
             if made is None or made[0] != parts:
                 made = self._made[low] = parts, spec_of(low, entry)
-            self._spelled[name] = made[1]
+            self.rows[name] = made[1]
             return made[1]
 
     def forget(self) -> None:
         """Clear the cache after a table has changed."""
         with self._lock:
-            self._spelled.clear()
+            self.rows.clear()
 
     def specs(self) -> list[CommandSpec]:
         """Every command, sorted by name."""

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
-from pyraft_fast.worker.spec import Stated, declare
+from pyraft_fast.worker.spec import Stated, mark
 
 Own = Callable[[Any, Any], Any]  # a user's handler
 HandlerT = TypeVar("HandlerT", bound=Own)
@@ -41,7 +41,7 @@ def version(
             )
 
     def say(handler: HandlerT) -> HandlerT:
-        declare(handler, stated=Stated(number, functions))
+        mark(handler, stated=Stated(number, functions))
         return handler
 
     return say

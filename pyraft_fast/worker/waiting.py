@@ -19,7 +19,7 @@ from typing import Any, Final, TypeVar
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY
-from pyraft_fast.worker.spec import GiveBack, declare
+from pyraft_fast.worker.spec import GiveBack, declared, mark
 from pyraft_fast.worker.words import number
 
 Own = Callable[[Any, Any], Any]
@@ -114,7 +114,7 @@ def anything(key: Any, value: Any) -> int:
 
 def may_wait(handler: HandlerT) -> HandlerT:
     """Allow the handler to return `Wait`."""
-    declare(handler, may_wait=True)
+    mark(handler, may_wait=True)
     return handler
 
 
@@ -125,10 +125,15 @@ def may_take(give_back: GiveBack) -> Callable[[HandlerT], HandlerT]:
     """
 
     def say(handler: HandlerT) -> HandlerT:
-        declare(handler, may_wait=True, give_back=give_back)
+        mark(handler, may_wait=True, give_back=give_back)
         return handler
 
     return say
+
+
+def waits(function: Callable[..., Any]) -> bool:
+    """Whether this function itself is marked as one that may return `Wait`."""
+    return declared(function).is_blocking
 
 
 def timeout_of(word: Any) -> float | None:

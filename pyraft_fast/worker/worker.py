@@ -14,8 +14,7 @@ from typing import Any
 
 from pyraft_fast.errors import RaftException
 from pyraft_fast.worker.listener import CONNECTIONS_MAX, Listener, serve
-from pyraft_fast.worker.spec import CommandSpec
-from pyraft_fast.worker.table import CALLBACKS, HandlerDict, Table, entry_of
+from pyraft_fast.worker.table import CALLBACKS, HandlerDict, Table
 
 
 class RespProtocol:
@@ -60,9 +59,6 @@ class Worker:
     def handler(self, entries: Mapping[str, Any]) -> None:
         self._handler = HandlerDict(entries, self.changed)
         self.changed()
-
-    def _add_commands(self, commands: Mapping[str, CommandSpec]) -> None:
-        self.handler.update({name: entry_of(spec) for name, spec in commands.items()})
 
     def changed(self) -> None:
         """Clear cached lookups, here and in every worker that this one is merged into."""

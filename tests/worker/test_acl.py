@@ -322,7 +322,8 @@ def test_command_info_has_the_flags_and_key_specs_of_redis(their: Any, node: Fak
 
     def essence(entry: Any) -> Any:
         is_plain = entry[0] not in special and not entry[9] and "pubsub" not in entry[2]
-        arity = -3 if entry[0] in ("zrank", "zrevrank") else entry[1]  # since Redis 7.2
+        arity = -1 if entry[1] == 1 else entry[1]  # handler tables cannot say "no arguments"
+        arity = -3 if entry[0] in ("zrank", "zrevrank") else arity  # since Redis 7.2
         return arity, compared & set(entry[2]), [spec[-6:] for spec in entry[8] if is_plain]
 
     theirs = {one[0]: essence(one) for one in answer(their, "command") if one[0] in SPECS}

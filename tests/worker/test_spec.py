@@ -13,7 +13,6 @@ from pyraft_fast.ready import Queue
 from pyraft_fast.serving.clients import connection_commands  # the last module with commands
 from pyraft_fast.worker.spec import SPECS, Source
 from pyraft_fast.worker.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
-from pyraft_fast.worker.table import entry_of
 from tests.serving.rows_of import rows_of
 from tests.worker.fake_node import FakeNode
 
@@ -48,7 +47,7 @@ def test_a_syntax_says_how_many_words_there_are_and_which_are_keys(
 
 def test_each_command_of_a_node_has_its_spec(node: FakeNode) -> None:
     named = {name: node.worker.get_handler(name) for name in node.worker.names()}
-    assert {name: entry_of(SPECS[name]) for name in named} == named
+    assert {name: SPECS[name].entry for name in named} == named
     assert set(SPECS) == set(named) | set(connection_commands.COMMANDS)
 
 
@@ -65,7 +64,7 @@ def test_source_does_not_depend_on_a_handlers_module(node: FakeNode) -> None:
 
     handler.__module__ = "pyraft_fast.worker.commands.strings"
     table = node.worker.table
-    node.worker.handler.update(get=[handler, "r", 1, 1], fetch=entry_of(SPECS["get"]))
+    node.worker.handler.update(get=[handler, "r", 1, 1], fetch=SPECS["get"].entry)
     replaced, alias = table.resolve("get"), table.resolve("fetch")
     assert (replaced.source, replaced.keys, replaced.summary) == (
         Source.HANDLER,

@@ -62,7 +62,7 @@ from pyraft_fast.worker.data.agreement import (
 from pyraft_fast.worker.data.databases import COUNT, COUNT_FIRST, do_count
 from pyraft_fast.worker.data.databases import LEVEL as DATABASES_LEVEL
 from pyraft_fast.worker.data.watches import EXEC, UNWATCH, WATCH, do_exec, do_unwatch, do_watch
-from pyraft_fast.worker.spec import CONNECTION, SPECS, Source, declare, declared, level_of
+from pyraft_fast.worker.spec import CONNECTION, SPECS, Source, declared, level_of, mark
 from pyraft_fast.worker.upgrading import MIGRATE, MachineVersions, Note, early_pin
 
 logger = logging.getLogger(__name__)
@@ -633,7 +633,7 @@ class Versions:
             # The text may differ between nodes, but not the class: RAFT.ONCE acts on it.
             raise TryAgain(str(self._refusal(key, low, said or ())))
 
-        declare(refused, source=Source.BUILT_IN)
+        mark(refused, source=Source.BUILT_IN)
         return refused
 
     def _step(self, name: str) -> Function:
