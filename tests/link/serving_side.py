@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from random import Random
 from types import SimpleNamespace
 from typing import Any
@@ -231,7 +232,7 @@ class Server(Shard):
         self.applier: Any = Applier(dice, cluster, files, self.own)
         self.gate = self.reader = quiet
         self.host = self.callbacks = self.read_queue = self._owner = self.guard = quiet
-        quiet.waits, quiet.track = Nobody(), SimpleNamespace(every=0)
+        quiet.waits, quiet.track, quiet.lock = Nobody(), SimpleNamespace(every=0), nullcontext()
         self.outcomes = SimpleNamespace(unwritten=[], snapshot_taken=id, close=list)
         self.versions = self.rows = self.expiry = self.clocks = quiet
         self.standstill: Any = NoStandstill()
