@@ -40,6 +40,19 @@ def test_a_crash_while_the_log_is_written_back_never_leaves_a_shorter_log() -> N
     pytest.fail("the log was never written back")
 
 
+def test_a_log_that_was_written_back_survives_a_power_loss() -> None:
+    for seed in range(20):  # each keeps another part of what is not synced
+        disk = FakeDisk(seed)
+        driver = opened(disk)
+        fill(driver, 60)
+        disk.remove(".log")
+        disk.fsync_dir(FOLDER)
+        assert driver.wal.rewrite_missing()
+        disk.lose_power()
+        wal, _ = Wal.open(FOLDER, NID, disk=disk)
+        assert (wal.first, wal.last) == (1, driver.wal.last)
+
+
 def test_a_file_that_took_the_name_of_a_segment_is_kept() -> None:
     disk = FakeDisk()
     wal = opened(disk).wal
