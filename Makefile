@@ -15,7 +15,7 @@ ROOMS = core consensus machines rdb serving/* sharding storage worker worker/*
 COMPILED = pyraft_fast/limits.py $(wildcard $(ROOMS:%=pyraft_fast/%/*.py))
 SOURCES = setup.py pyproject.toml pyraft_fast/version.py $(wildcard ext/* pyraft_fast/*.pxd $(ROOMS:%=pyraft_fast/%/*.pxd)) $(COMPILED)
 
-.PHONY: run wheel wheels test test-long check bytecode fix clean bench crash fuzz hunt soak
+.PHONY: run wheel wheels test test-long coverage check bytecode fix clean bench crash fuzz hunt soak
 
 ## Start one node on 127.0.0.1:$(PORT), its files in ./$(DIR); stop it with Ctrl-C.
 run: $(VENV)/.ready-run
@@ -31,16 +31,21 @@ wheel: $(VENV)/.ready-run
 wheels:
 	@tools/wheels.sh $(PYTHONS)
 
-## Every check and test. Most tests wait for nodes, so files of them run side by side, long ones first
-## (tests/conftest.py): WORKERS=1 for one after another, ARGS="-n 0 --pdb" to look into one.
-WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 5 ? cores + 3 : 8)))
+## Every check, and all tests but the long ones. Files run side by side: WORKERS=1 for one after another,
+## ARGS="-n 0 --pdb" to look into a failure.
+WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 8 ? cores + 1 : 8)))
 test: $(VENV)/.ready-test
 	@$(MAKE) --no-print-directory -j2 check bytecode
-	$(PYTEST) -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(ARGS)
+	$(PYTEST) $(PARALLEL) $(ARGS)
+
+## The lines and branches that `make test` runs in the tests' own processes. Quickest on Python 3.14.
+coverage: $(VENV)/.ready-test
+	$(PYTEST) $(PARALLEL) -m "not allocations" --cov --cov-report=term:skip-covered --cov-report=html $(ARGS)
 
 # Tests start many processes, so always cache bytecode. The first run fills that cache for all
 # workers while `check` runs.
 PYTEST = env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m pytest
+PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 bytecode: $(VENV)/.ready-test
 	@$(PYTEST) --collect-only --quiet >/dev/null || true
 

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import signal
 import threading
+from pathlib import Path
 from typing import Final
 
 import pytest
 from hypothesis import settings
 
+from tests import ROOT
 from tests.samples import IS_LONG
 
 # Test properties for the final summary. With several workers, only reports reach the main process.
@@ -22,31 +24,15 @@ ROUNDS_HEAD: Final = f"{'fault':31}{'operations':>11}{'unknown':>9}{'silence':>1
 
 # Schedule the slowest files first, so that the run does not end by waiting for one of them.
 LONGEST: Final = (
+    "tests/test_packaging.py",
     "tests/process/test_upgrades.py",
     "tests/process/test_rig_faults.py",
     "tests/process/test_faults.py",
-    "tests/process/test_client.py",
-    "tests/process/test_data.py",
-    "tests/process/test_digests.py",
-    "tests/test_packaging.py",
-    "tests/process/test_crash_rounds.py",
     "tests/test_compiled.py",
-    "tests/simulator/test_simulator.py",
     "tests/simulator/test_bugs.py",
-    "tests/bench/test_bench.py",
-    "tests/process/test_embedding.py",
-    "tests/process/test_copies.py",
-    "tests/process/test_examples.py",
-    "tests/process/test_planned.py",
-    "tests/process/test_removal.py",
-    "tests/process/test_recover.py",
-    "tests/process/test_replay.py",
-    "tests/process/test_members.py",
-    "tests/process/test_redis_benchmark.py",
-    "tests/test_entry_codec.py",
-    "tests/test_entry_items.py",
-    "tests/consensus/test_child.py",
+    "tests/simulator/test_simulator.py",
 )
+PROCESS_TESTS: Final = ROOT / "tests" / "process"
 
 # Normal runs repeat the same few examples. The long run tries more, and different ones.
 settings.register_profile(
@@ -75,8 +61,23 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--every", type=int, default=1, help="run every second test, or third ...")
 
 
+def is_long(item: pytest.Item) -> bool:
+    """Tests on real processes are long, except for the few that are marked `smoke`."""
+    marks = {mark.name for mark in item.iter_markers()}
+    is_process = "process" in marks or PROCESS_TESTS in item.path.parents
+    return "long" in marks or (is_process and "smoke" not in marks)
+
+
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    kept = [item for item in items if IS_LONG or not item.get_closest_marker("long")]
+    """`make test` leaves out the long tests, unless the command line names their file."""
+    named = {Path(argument.partition("::")[0]).resolve() for argument in config.args}
+    kept = [
+        item
+        for item in items
+        if IS_LONG
+        or not is_long(item)
+        or (item.path in named and not item.get_closest_marker("long"))
+    ]
     if config.getoption("--first-cases"):
         kept = list({item.nodeid.partition("[")[0]: item for item in reversed(kept)}.values())
         kept.reverse()

@@ -32,9 +32,10 @@ def examples(count: int) -> int:
     return count if IS_LONG else count // 5
 
 
-def without(alike: Collection[str], names: Iterable[str]) -> list[Any]:
-    """Names as parameters of a test. Those in `alike` are run by `make test-long` only."""
-    return [pytest.param(name, marks=pytest.mark.long) if name in alike else name for name in names]
+def smoke(chosen: str, names: Collection[str]) -> list[Any]:
+    """Names as parameters of a test on real processes. `make test` runs only the chosen one."""
+    assert chosen in names
+    return [pytest.param(name, marks=[pytest.mark.smoke] * (name == chosen)) for name in names]
 
 
 def as_tuple(case: Any) -> Sequence[Any]:

@@ -287,6 +287,7 @@ CHANGES: dict[str, tuple[int, Callable[[Any], Any]]] = {
 def in_own_process(test: Callable[..., None]) -> Callable[..., None]:
     """Run a test in a forked child, where failing allocations cannot hit the runner's threads."""
 
+    @pytest.mark.allocations
     @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
     @functools.wraps(test)
     def forked(**arguments: Any) -> None:

@@ -387,6 +387,7 @@ RaftNode("1", "127.0.0.1:5010", fodler="data")
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.long
 def test_a_typed_program_is_accepted_by_a_strict_type_checker(tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(TYPED)
     done = subprocess.run(

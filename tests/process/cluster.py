@@ -84,11 +84,6 @@ def is_passing(error: Exception) -> bool:
     return not isinstance(error, redis.ResponseError) or str(error).startswith(PASSING_CODES)
 
 
-def here(seconds: float) -> float:
-    """Scale a time limit that a node promises by the current load on this machine."""
-    return seconds * (1 + os.getloadavg()[0] / (os.cpu_count() or 1))
-
-
 def moment(dice: random.Random) -> None:
     """Wait a random time, so that the next step hits the nodes at an arbitrary point."""
     until = time.monotonic() + dice.uniform(0, MOMENT_SECONDS)

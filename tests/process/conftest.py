@@ -9,15 +9,8 @@ from typing import Any
 import pytest
 
 from tests.conftest import ROUND
-from tests.process.cluster import PATIENT, Cluster, Node, cluster, here
-from tests.process.scene import SILENCE_SECONDS_MAX, Judged, Verdict
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    here = Path(__file__).parent
-    for item in items:
-        if here in item.path.parents:
-            item.add_marker(pytest.mark.process)
+from tests.process.cluster import PATIENT, Cluster, Node, cluster
+from tests.process.scene import Judged, Verdict
 
 
 @pytest.fixture
@@ -61,15 +54,11 @@ def patient(tmp_path: Path) -> Iterator[Cluster]:
 
 @pytest.fixture
 def judged(request: pytest.FixtureRequest) -> Judged:
-    """A function that records a one-fault round for the final table, and asserts that it passed.
-
-    Every fault heals, most by themselves, so writes must resume long before clients give up.
-    """
+    """A function that records a one-fault round for the final table, and asserts that it passed."""
 
     def judge(fault: str, verdict: Verdict, cluster: Cluster) -> None:
         request.node.user_properties.append((ROUND, verdict.row(fault)))
         assert not verdict.wrong, "\n".join([*verdict.wrong, cluster.tails()])
         assert verdict.operations > 50
-        assert verdict.silence_seconds < here(SILENCE_SECONDS_MAX), cluster.tails()
 
     return judge

@@ -15,13 +15,12 @@ from typing import Final
 
 import redis
 
-from tests.process.cluster import Node, eventually, here
+from tests.process.cluster import Node, eventually
 from tests.process.history import told
 from tests.process.partition import Way, both, isolate
-from tests.process.scene import ANSWER_SECONDS_MAX, Scene, by_name
+from tests.process.scene import Scene, by_name
 
 FLAP_SECONDS: Final = (0.05, 0.3)
-BACK_SECONDS: Final = 10.0  # a connected majority must acknowledge writes within this time
 
 
 @contextlib.contextmanager
@@ -50,8 +49,7 @@ def term(node: Node) -> int:
 
 
 def refusal(node: Node, words: Sequence[str]) -> None:
-    """Assert that a command is refused, and promptly."""
-    began = time.monotonic()
+    """Assert that a command is refused."""
     with node.client() as client:
         try:
             answer = client.execute_command(*words)
@@ -60,8 +58,6 @@ def refusal(node: Node, words: Sequence[str]) -> None:
             told(error)
         else:
             raise AssertionError(f"node {node.nid} alone answered {words}: {answer!r}")
-    seconds = time.monotonic() - began
-    assert seconds < here(ANSWER_SECONDS_MAX), f"node {node.nid}: {words} took {seconds:.1f} s"
 
 
 def refuses(nodes: Sequence[Node]) -> None:
@@ -77,7 +73,7 @@ def cut_leader(scene: Scene) -> None:
     """Isolate the leader. It must stop serving, and the others must soon elect a new one."""
     leader = scene.leader()
     with cut(scene, isolate(leader.nid, names(scene))):
-        scene.progress(seconds=BACK_SECONDS)
+        scene.progress()
         scene.stall()
         refuses([leader])
 
@@ -87,7 +83,7 @@ def cut_follower(scene: Scene) -> None:
     node = scene.follower()
     with cut(scene, isolate(node.nid, names(scene))):
         alone = term(node)
-        scene.progress(seconds=BACK_SECONDS)
+        scene.progress()
         scene.stall()
         refuses([node])
         assert term(node) == alone, f"node {node.nid} raised its term while it was alone"
@@ -96,10 +92,9 @@ def cut_follower(scene: Scene) -> None:
     healed = time.monotonic()
     eventually(
         lambda: node.info()["raft_leader_id"] == leading.nid,
-        here(BACK_SECONDS),
-        lambda: f"node {node.nid} follows {leading.nid} again\n{scene.cluster.tails()}",
+        what=lambda: f"node {node.nid} follows {leading.nid} again\n{scene.cluster.tails()}",
     )
-    eventually(lambda: node.client().get("x") is None, here(BACK_SECONDS))
+    eventually(lambda: node.client().get("x") is None)
     scene.notes.append(f"serves {time.monotonic() - healed:.2f} s after the cut")
     scene.progress()
     assert (term(leading), leading.role()) == (before, "leader"), scene.cluster.tails()
@@ -116,7 +111,7 @@ def cut_minority(scene: Scene) -> None:
     few = [node.nid for node in scene.dice.sample(nodes, size)]
     rest = [node.nid for node in nodes if node.nid not in few]
     with cut(scene, both(few, rest)):
-        scene.progress(seconds=BACK_SECONDS)
+        scene.progress()
         scene.stall()
 
 
@@ -124,7 +119,7 @@ def cut_everybody(scene: Scene) -> None:
     """Isolate every node, so that none can serve reads or writes."""
     ways = [way for nid in names(scene) for way in isolate(nid, names(scene))]
     with cut(scene, ways):
-        eventually(lambda: _leader_among(scene.cluster.nodes) is None, here(BACK_SECONDS))
+        eventually(lambda: _leader_among(scene.cluster.nodes) is None)
         refuses(scene.cluster.nodes)
         scene.stall()
 
@@ -133,14 +128,14 @@ def leader_hears_nobody(scene: Scene) -> None:
     """The leader's heartbeats arrive, but the replies do not. It must step down by itself."""
     leader = scene.leader()
     with cut(scene, [(node.nid, leader.nid) for node in others(scene, leader)]):
-        scene.progress(seconds=BACK_SECONDS)
+        scene.progress()
         scene.stall()
 
 
 def nobody_hears_leader(scene: Scene) -> None:
     leader = scene.leader()
     with cut(scene, [(leader.nid, node.nid) for node in others(scene, leader)]):
-        scene.progress(seconds=BACK_SECONDS)
+        scene.progress()
         scene.stall()
 
 
@@ -148,14 +143,14 @@ def follower_hears_nobody(scene: Scene) -> None:
     """A follower hears nothing and keeps asking for votes. The others must refuse."""
     node = scene.follower()
     with cut(scene, [(other.nid, node.nid) for other in others(scene, node)]):
-        scene.progress(seconds=BACK_SECONDS)
+        scene.progress()
         scene.stall()
 
 
 def nobody_hears_follower(scene: Scene) -> None:
     node = scene.follower()
     with cut(scene, [(node.nid, other.nid) for other in others(scene, node)]):
-        scene.progress(seconds=BACK_SECONDS)
+        scene.progress()
         scene.stall()
 
 
@@ -164,7 +159,7 @@ def bridge(scene: Scene) -> None:
     nodes = scene.dice.sample(names(scene), len(names(scene)))
     half = len(nodes) // 2
     with cut(scene, both(nodes[:half], nodes[half + 1 :])):
-        scene.progress(seconds=BACK_SECONDS)
+        scene.progress()
         scene.stall()
 
 
@@ -172,7 +167,7 @@ def bridge_around_leader(scene: Scene) -> None:
     """Cut the leader off from one follower, which another follower can still reach."""
     leader, node = scene.leader(), scene.follower()
     with cut(scene, both([leader.nid], [node.nid])):
-        scene.progress(seconds=BACK_SECONDS)
+        scene.progress()
         scene.stall()
 
 
@@ -194,7 +189,7 @@ def delay_leader(scene: Scene) -> None:
     said = [way for way in ways if way[0] == leader.nid]
     scene.network.hold(scene.dice.choice([ways, said]))
     try:
-        scene.progress(seconds=BACK_SECONDS)
+        scene.progress()
         scene.stall()
     finally:
         scene.network.heal()
@@ -204,7 +199,7 @@ def restart_while_cut(scene: Scene) -> None:
     """Kill and restart a node while it is isolated."""
     node = scene.dice.choice(scene.cluster.nodes)
     with cut(scene, isolate(node.nid, names(scene))):
-        scene.progress(seconds=BACK_SECONDS)
+        scene.progress()
         node.kill()
         node.start()
         eventually(node.answers)

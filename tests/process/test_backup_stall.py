@@ -15,8 +15,9 @@ from pyraft_fast.moving.backup import fetch, write_file
 from pyraft_fast.moving.progress import Progress
 from tests.process.cluster import cluster
 
+pytestmark = pytest.mark.smoke
 
-@pytest.mark.process
+
 def test_a_download_outlasts_a_node_that_stalls_after_each_piece(tmp_path: Path) -> None:
     with cluster(tmp_path, 2) as two:
         node = two.follower()

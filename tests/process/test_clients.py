@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 
 from tests.process.cluster import Cluster, Node, eventually
+from tests.samples import smoke
 
 CLIENTS = Path(sys.prefix) / "clients"
 VERSIONS = ("3.4.1", "5", "7", "8")
@@ -74,7 +75,7 @@ print(redis.__version__, "ok")
 """
 
 
-@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("version", smoke("8", VERSIONS))
 def test_redis_py(three: Cluster, version: str) -> None:
     library = CLIENTS / f"redis-{version}"
     assert library.is_dir(), f"{library} is missing: `make test` installs it"

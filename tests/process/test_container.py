@@ -15,7 +15,6 @@ from tests.test_dockerfile import steps
 
 pytestmark = [
     pytest.mark.long,
-    pytest.mark.process,
     pytest.mark.timeout(1800),
     pytest.mark.skipif(not shutil.which("podman"), reason="podman is not installed"),
 ]

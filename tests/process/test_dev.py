@@ -7,6 +7,7 @@ import contextlib
 import io
 import json
 import re
+import shlex
 import signal
 import socket
 import subprocess
@@ -21,7 +22,16 @@ from pyraft_fast import cli
 from pyraft_fast.client import Client
 from pyraft_fast.console.members import PORT_STEP, free_port
 from tests.process.browser import Browser
-from tests.process.cluster import LOOPBACK, WAIT_SECONDS, Node, claim, eventually, ports
+from tests.process.cluster import (
+    LOOPBACK,
+    ROOT,
+    WAIT_SECONDS,
+    Node,
+    claim,
+    eventually,
+    ports,
+    with_ports,
+)
 from tests.process.cluster import free_port as spare_port
 from tests.process.test_http import ask
 
@@ -58,14 +68,14 @@ def command(*words: object) -> tuple[int, str]:
 class Dev:
     """A running `pyraft-fast dev`."""
 
-    def __init__(self, folder: Path, *words: str) -> None:
+    def __init__(self, folder: Path, *words: str, program: str = PROGRAM) -> None:
         first = spare_port()
         while not all(map(_is_free, range(first + PORT_STEP, first + 3 * PORT_STEP, PORT_STEP))):
             first = spare_port()
         self.ports = [first + PORT_STEP * number for number in range(3)]
         for port in self.ports[1:]:
             claim(port)
-        (folder / "orders.py").write_text(PROGRAM)
+        (folder / "orders.py").write_text(program)
         self._log = folder / "output"
         with self._log.open("wb") as log:
             self.process = subprocess.Popen(
@@ -103,6 +113,33 @@ def _is_free(port: int) -> bool:
     return port + 1 in ports() and bool(free_port(port) and free_port(port + 1))
 
 
+@pytest.mark.smoke
+def test_the_examples_of_the_readme_do_what_it_shows(tmp_path: Path) -> None:
+    readme = (ROOT / "README.md").read_text()
+    blocks = re.findall(r"```python\n(.*?)```", readme, re.DOTALL)
+    machine = next(block for block in blocks if "class Orders" in block)
+    handler = next(block for block in blocks if "def do_cas" in block)
+    program = machine.partition("if __name__")[0] + handler.replace(
+        "node()", "node(machines=[Orders])"
+    )
+    session = re.search(r"```console\n(.*?)```", readme, re.DOTALL)[1]
+    with Dev(tmp_path, "orders.py", program=program + "raise SystemExit(node.run())") as dev:
+        dev.pages()
+        ports = dict(zip(("5010", "5020", "5030"), dev.ports, strict=True))
+        for step in session.split("$ ")[1:]:
+            line, _, shown = step.partition("\n")
+            tool, *words = shlex.split(with_ports(line, ports), comments=True)
+            if tool == "redis-cli":
+                assert subprocess.check_output([tool, "--no-raw", *words], text=True) == shown
+            else:
+                assert command(*words, "-a", dev.ports[0]) == (0, shown)
+        with Client(f":{dev.ports[1]}") as client:
+            client.command("set", "key", "old")
+            assert client.command("cas", "key", "old", "new") == "new"
+            assert client.command("cas", "key", "old", "newer") == "new"
+
+
+@pytest.mark.smoke
 def test_a_program_runs_as_a_cluster_that_survives_its_leader(tmp_path: Path) -> None:
     with Dev(tmp_path, "orders.py") as dev:
         assert len(dev.pages()) == 3
@@ -141,6 +178,7 @@ def test_a_program_that_fails_at_its_start_ends_everything(tmp_path: Path) -> No
         assert "node 1 ended with status 1 while starting" in dev.text()
 
 
+@pytest.mark.smoke
 def test_no_node_starts_if_one_of_the_ports_is_taken() -> None:
     port = spare_port()
     with socket.create_server((LOOPBACK, port + 1)):
@@ -162,6 +200,7 @@ def shop(tmp_path: Path) -> Iterator[tuple[Node, int]]:
         node.cleanup()
 
 
+@pytest.mark.smoke
 def test_only_users_who_may_read_a_machine_see_its_state(shop: tuple[Node, int]) -> None:
     node, port = shop
     client = node.client()

@@ -14,21 +14,11 @@ import pytest
 from tests.process.cluster import Cluster
 from tests.process.faults import FAULTS
 from tests.process.scene import Judged, one_round
-from tests.samples import THINK_SECONDS, without
+from tests.samples import THINK_SECONDS, smoke
 
 SEED = 20261123
 STALL_SECONDS = (0.8, 1.2)
 LOG_MAX = "300"  # so that snapshots happen all the time
-ALIKE = {  # other faults do the same to the other role, or to several nodes at once
-    "kill_follower",
-    "kill_leaders_consensus",
-    "kill_followers_consensus",
-    "kill_followers_serving",
-    "stop_leader",
-    "stop_follower",
-    "restart_each",  # as in an upgrade
-    "fill_disk_of_follower",
-}
 
 
 @pytest.fixture(scope="module")
@@ -41,7 +31,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         made.cleanup()
 
 
-@pytest.mark.parametrize("fault", without(ALIKE, FAULTS))
+@pytest.mark.parametrize("fault", smoke("kill_leader", FAULTS))
 def test_what_clients_saw_is_linearizable(cluster: Cluster, fault: str, judged: Judged) -> None:
     dice = random.Random(f"{SEED} {fault}")
     verdict = one_round(

@@ -20,7 +20,6 @@ def children(pid: int) -> list[int]:
 
 
 @pytest.mark.long
-@pytest.mark.process
 def test_orphans_are_reaped(tmp_path: Path) -> None:
     if subprocess.run([*UNSHARE, "true"], capture_output=True).returncode:
         pytest.skip("a PID namespace takes root")

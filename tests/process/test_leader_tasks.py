@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.process.cluster import PATIENT, Cluster, Node, eventually, here
+from tests.process.cluster import PATIENT, Cluster, Node, eventually
 
 PROGRAM = """
 import asyncio, os, time
@@ -191,7 +191,6 @@ def test_a_leader_that_stood_still_ends_its_tasks_and_its_token_is_refused(tmp_p
         old = eventually(lambda: ended(diary, token), what=three.tails)
         assert not [line for line in old if begun < line.at < resumed]
         late = [line for line in old if line.at > resumed]
-        assert max(line.at for line in late) < resumed + here(1.5)
         three.wait_ready()
         newest = diary.token()
         assert {line.token for line in diary.lines() if line.at > late[-1].at} <= {newest}

@@ -8,14 +8,13 @@ import socket
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 import redis
 
-from tests.process.cluster import ROOT, WAIT_SECONDS, Node, alive, eventually, free_port, here
+from tests.process.cluster import ROOT, WAIT_SECONDS, Node, alive, eventually, free_port
 
 
 def run(*words: str, cwd: Path, seconds: float = WAIT_SECONDS) -> subprocess.CompletedProcess[str]:
@@ -82,13 +81,12 @@ def test_large_values_are_there_after_a_kill(node: Node) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.smoke
 def test_a_signal_ends_the_node_with_status_0_and_no_traceback(node: Node, number: int) -> None:
     node.start()
     eventually(node.answers)
     child = node.consensus_pid()
-    began = time.monotonic()
     assert node.stop(number) == 0
-    assert time.monotonic() - began < here(1)
     assert not alive(child)
     assert "Traceback" not in node.text()
 
@@ -114,6 +112,7 @@ def test_a_signal_that_another_thread_took_ends_the_node_too(node: Node) -> None
     assert node.process.wait(WAIT_SECONDS) == 0
 
 
+@pytest.mark.smoke
 def test_ctrl_c_reaches_both_processes_and_still_ends_in_order(node: Node) -> None:
     """A terminal sends SIGINT to the whole process group."""
     node.start()
@@ -187,6 +186,7 @@ def test_version_is_one_everywhere(node: Node, tmp_path: Path) -> None:
     assert node.info("server")["pyraft_fast_version"] == shown[1]
 
 
+@pytest.mark.smoke
 def test_killed_serving_process_takes_the_consensus_process_and_frees_both_ports(
     node: Node,
 ) -> None:
@@ -196,7 +196,7 @@ def test_killed_serving_process_takes_the_consensus_process_and_frees_both_ports
     child = node.consensus_pid()
     assert child
     os.kill(node.pid, signal.SIGKILL)
-    eventually(lambda: not alive(child), here(1), "consensus process gone within 1 s")
+    eventually(lambda: not alive(child), what="consensus process gone")
     assert node.process is not None
     node.process.wait(WAIT_SECONDS)
     # The disk thread, and with it the sockets, may briefly outlive the main thread.

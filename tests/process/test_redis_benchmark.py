@@ -10,6 +10,8 @@ import pytest
 from tests.process.cluster import Cluster
 from tests.samples import IS_LONG, sample
 
+pytestmark = pytest.mark.smoke
+
 RUNS = {
     "default": ["-n", "2000" if IS_LONG else "500"],
     "pipeline": ["-n", "4000", "-P", "16"],

@@ -14,29 +14,11 @@ from tests.process.kinds import ON_RIGS
 from tests.process.partition_faults import PARTITIONS
 from tests.process.rig import Rig
 from tests.process.scene import Judged, one_round
-from tests.samples import THINK_SECONDS, without
+from tests.samples import THINK_SECONDS
 
 SEED = 20261124
 STALL_SECONDS = (0.6, 0.9)
 LOG_MAX = "300"  # so that snapshots happen all the time
-ALIKE = {  # other faults do the same to the other role, or to several nodes at once
-    "cut_minority",
-    "nobody_hears_follower",
-    "bridge",
-    "full_disk_of_follower",
-    "failing_sync_of_follower",
-    "slow_disk_of_leader",
-    "slow_disk_of_follower",
-    "leaders_clock_set_back",
-    "followers_clock_jumps",
-}
-SIMULATED = {  # the simulator covers these with many seeds in each run
-    "follower_hears_nobody",
-    "bridge_around_leader",
-    "flapping",
-    "delay_leader",
-    "slow_disks",
-}
 
 
 @pytest.fixture(scope="module")
@@ -50,7 +32,7 @@ def rig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rig]:
         made.cleanup()
 
 
-@pytest.mark.parametrize("kind", without(ALIKE | SIMULATED, ON_RIGS))
+@pytest.mark.parametrize("kind", ON_RIGS)
 def test_what_clients_saw_is_linearizable(rig: Rig, kind: str, judged: Judged) -> None:
     dice = random.Random(f"{SEED} {kind}")
     timely = kind in PARTITIONS

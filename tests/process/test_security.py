@@ -160,6 +160,7 @@ def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secured]:
         made.cluster.cleanup()
 
 
+@pytest.mark.smoke
 def test_clients_with_tls(secured: Secured) -> None:
     files = secured.files("client")
     long = os.urandom(3_000_000)
@@ -193,6 +194,7 @@ async def ask_with_urls(secured: Secured) -> None:
         assert await client.command("INCR", "by url") == 1
 
 
+@pytest.mark.smoke
 def test_our_own_clients_with_tls(secured: Secured) -> None:
     asyncio.run(ask_with_urls(secured))
     context = secured.authority.context("own")

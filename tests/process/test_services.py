@@ -16,6 +16,8 @@ from pyraft_fast.errors import Denied, TryAgain, Unavailable, Uncertain, WrongPa
 from pyraft_fast.machines.ordered import Ordered
 from tests.process.cluster import connect, free_port
 
+pytestmark = pytest.mark.smoke
+
 
 class Notes(Machine):
     text: str = ""

@@ -27,6 +27,8 @@ from tests.certificates import Authority
 from tests.process.cluster import ROOT, WAIT_SECONDS, connect, eventually, free_port
 from tests.process.sharing import Item, Shop, SoldOut, Worker, shared_node
 
+pytestmark = pytest.mark.smoke
+
 
 class Server:
     """Starts workers and nodes on one folder, and ends them all."""

@@ -19,6 +19,8 @@ from pyraft_fast.tasks import keeper, runs
 from pyraft_fast.tasks.lease import Lease
 from tests.process.cluster import eventually, free_port
 
+pytestmark = pytest.mark.smoke
+
 
 def make(folder: Path, *tasks: Callable[..., Any]) -> RaftNode:
     return Node("1", f"127.0.0.1:{free_port()}", folder=str(folder), leader_tasks=tasks)

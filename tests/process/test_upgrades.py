@@ -145,7 +145,6 @@ def restart(node: Node, program: Path) -> None:
         eventually(lambda: client.execute_command("add", "other"), what=node.text)
 
 
-@pytest.mark.process
 def test_a_program_is_upgraded_node_by_node_and_halfway_back(
     three: Cluster, programs: dict[str, Path]
 ) -> None:
@@ -182,7 +181,6 @@ def test_a_program_is_upgraded_node_by_node_and_halfway_back(
         assert not writer.refusals(name)
 
 
-@pytest.mark.process
 def test_a_node_alone_says_what_its_changed_program_lacks_and_may_go_on_anyway(
     nodes: Callable[..., Node], programs: dict[str, Path]
 ) -> None:

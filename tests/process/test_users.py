@@ -22,7 +22,6 @@ def is_shut_out(client: redis.Redis) -> bool:
     return False
 
 
-@pytest.mark.process
 def test_users_are_on_every_node_and_outlast_a_start(three: Cluster, tmp_path: Path) -> None:
     first, second, third = three.nodes
     with first.client() as admin:

@@ -14,6 +14,8 @@ from tests.process.cluster import Node, eventually
 from tests.sharding.nodes import ask, tool
 from tests.sharding.test_operating import KEYS, free_ports
 
+pytestmark = pytest.mark.process
+
 
 def info(machine, group):
     with redis.Redis(machine.host, machine.port + 2 * group, socket_timeout=5) as client:

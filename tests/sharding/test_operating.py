@@ -14,6 +14,8 @@ from tests.certificates import Authority
 from tests.process.cluster import GIVEN, Node, alive, children_of, eventually, free_port
 from tests.sharding.nodes import ask, groups, tool
 
+pytestmark = pytest.mark.process
+
 KEYS = [f"key{number}" for number in range(30)]
 PROGRAM = """
 from pyraft_fast import Machine, raft, write

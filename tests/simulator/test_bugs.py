@@ -11,6 +11,8 @@ from tests.samples import sample
 from tests.simulator.bug import Bug
 from tests.simulator.bugs import BUGS, QUICK, hunt
 
+pytestmark = pytest.mark.long
+
 QUICKEST = [bug for bug in QUICK if bug.seeds <= 10]
 EACH_TIME = QUICKEST[::2]  # a few from every part of the product
 OTHERS = [bug for bug in QUICK if bug not in EACH_TIME]

@@ -77,6 +77,7 @@ def test_strings_changed_in_place_match_redis_and_unpacked_ones(
 
 
 @pytest.mark.parametrize("kind", STRINGS)
+@pytest.mark.allocations
 def test_a_long_string_is_not_copied_or_decoded(kind: str) -> None:
     node = node_at(3)
     lines = (

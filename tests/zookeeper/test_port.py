@@ -27,7 +27,7 @@ from tests.zookeeper import protocol as zk
 from tests.zookeeper.ensembles import kazoo
 from tests.zookeeper.requests import random_request
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.smoke]
 PASSWORD = "sesame"
 
 
