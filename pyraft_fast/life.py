@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from pyraft_fast.address import parse_address
 from pyraft_fast.errors import NoAnswer, RaftException, StartError
-from pyraft_fast.link.native import check_host, start_apart, start_thread
+from pyraft_fast.link.native import check_host, join_thread, start_apart, start_thread
 from pyraft_fast.machines.commands import Machines
 from pyraft_fast.machines.feed import Feed
 from pyraft_fast.machines.purity.handlers import HandlerReview
@@ -288,7 +288,7 @@ class Life(DataView):
             log("stopped")
             self._stopped.set()
             if run.with_program is not None:
-                run.with_program.join()
+                join_thread(run.with_program)
 
     def join(self, timeout: float | None = None) -> bool:
         """Wait until the node has stopped. Returns False if `timeout` seconds pass first.

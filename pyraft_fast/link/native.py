@@ -89,6 +89,12 @@ def start_thread(
     return None
 
 
+def join_thread(thread: threading.Thread) -> None:
+    """Wait for a thread that is about to end, unless it is a greenlet of another real thread."""
+    if _monkey() is None:
+        thread.join()
+
+
 def _keep_hub(is_needed: Callable[[], bool]) -> Any:
     """Give this thread's hub a timer. Without any, it takes waiting for a thread for a deadlock."""
     timer = sys.modules["gevent"].get_hub().loop.timer(HUB_SECONDS, HUB_SECONDS)
