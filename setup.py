@@ -122,9 +122,8 @@ HOT = {
 
 
 def report(text: str) -> None:
-    """Show progress. pip hides our output, so `make` names a file to write to instead."""
-    with open(os.environ.get("PYRAFT_FAST_PROGRESS", "/dev/stdout"), "a") as out:
-        print(f"  {time.monotonic() - BEGAN:3.0f} s  {text}", file=out)
+    """Show progress. `make` picks these lines out of pip's output; with pip alone, pass -v."""
+    print(f"build: {time.monotonic() - BEGAN:3.0f} s  {text}", flush=True)
 
 
 def extension(name: str, source: str) -> Extension:
@@ -150,8 +149,15 @@ def hot_path() -> list[Extension]:
 
 def translated(extensions: list[Extension], directives: dict[str, bool]) -> list[Extension]:
     """Translate everything to C first. Compiling uses threads, and Cython is not thread-safe."""
-    directives = {"language_level": 3, "linetrace": TRACE, **directives}
-    return cythonize(extensions, compiler_directives=directives, build_dir=BUILD_DIR, nthreads=JOBS)
+    # Without `binding`, functions are plain built-ins, and each module is spared the code for
+    # Cython's own function type. The embedded signatures keep `inspect` and stubtest working.
+    directives = {
+        "language_level": 3, "linetrace": TRACE, "binding": TRACE, "embedsignature": True,
+        "embedsignature.format": "clinic", **directives,
+    }  # fmt: skip
+    return cythonize(
+        extensions, compiler_directives=directives, build_dir=BUILD_DIR, nthreads=JOBS, quiet=True
+    )
 
 
 def compiled(name: str, sources: list[str]) -> list[Extension]:

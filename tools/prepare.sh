@@ -33,6 +33,17 @@ find_python() {
     done
 }
 
+install() { # show the build's progress, and the rest of pip's output only if it fails
+    log=$venv/install.log
+    { "$venv/bin/python" -m pip install -v --disable-pip-version-check -e "$1" 2>&1 && echo done; } |
+        tee "$log" | grep --line-buffered '^ *build: ' || true
+    if [ "$(tail -n 1 "$log")" != done ]; then
+        tail -n 40 "$log" >&2
+        echo "the installation failed; $log has all of its output" >&2
+        exit 1
+    fi
+}
+
 python=$(find_python)
 if [ -z "$python" ]; then
     echo "pyraft-fast needs Python 3.10 or newer${wanted:+ ($wanted is not)}; name one with: make PYTHON=/path/to/python3" >&2
@@ -76,10 +87,11 @@ if [ -n "$missing" ]; then
     fi
 fi
 
-echo "preparing $venv (Python $short) to $purpose; this takes a minute the first time"
+echo "preparing $venv (Python $short) to $purpose; the first build takes a few minutes"
+export PIP_COMPILE=0 # Python caches what it imports, which is far less
 [ -x "$venv/bin/python" ] || "$python" -m venv "$venv"
 if [ "$purpose" = test ]; then
-    "$venv/bin/python" -m pip install --quiet --disable-pip-version-check -e '.[test]'
+    install '.[test]'
     # Every redis-py that people have, each beside the others. 3.4.1 wants distutils, which
     # setuptools still has.
     for version in 3.4.1 5 7 8; do
@@ -91,7 +103,7 @@ if [ "$purpose" = test ]; then
             --target "$library" "redis$exact" $([ "$version" != 3.4.1 ] || echo setuptools)
     done
 else
-    "$venv/bin/python" -m pip install --quiet --disable-pip-version-check -e .
+    install .
 fi
 # What needed no new compilation is as good as new.
 find pyraft_fast -name '*.so' -exec touch {} +
