@@ -9,6 +9,7 @@ are not compiled, because they would miss some exceptions that asyncio throws in
 
 import hashlib
 import os
+import re
 import shutil
 import sys
 import sysconfig
@@ -50,6 +51,10 @@ BUILD_DIR = "build/cython-trace" if TRACE else "build/cython"
 NAMES = sorted(path.stem for path in Path("ext").glob("*.pyx"))
 # Python's own flags ask for debug information: five times the size, a quarter more time to build.
 FLAGS = ["-g0", "-include", "ext/cold_paths.h", "-include", "ext/old_glibc.h"]
+# The code that sets up a module is long and runs once, so it is not worth optimizing.
+ONCE = '__attribute__((cold, optimize("O0")))'
+FLAGS += [f"-DCYTHON_SMALL_CODE={ONCE}"]
+TOP_LEVEL = re.compile(r"^char CPyDef_\w*__top_level__\(void\) \{", re.MULTILINE)  # mypyc's
 # Warnings take a tenth of the compile time, so they are enabled only with PYRAFT_FAST_TRACE.
 QUIET = (
     "all", "sign-compare", "free-nonheap-object", "mismatched-dealloc", "stringop-overflow",
@@ -149,12 +154,7 @@ def hot_path() -> list[Extension]:
 
 def translated(extensions: list[Extension], directives: dict[str, bool]) -> list[Extension]:
     """Translate everything to C first. Compiling uses threads, and Cython is not thread-safe."""
-    # Without `binding`, functions are plain built-ins, and each module is spared the code for
-    # Cython's own function type. The embedded signatures keep `inspect` and stubtest working.
-    directives = {
-        "language_level": 3, "linetrace": TRACE, "binding": TRACE, "embedsignature": True,
-        "embedsignature.format": "clinic", **directives,
-    }  # fmt: skip
+    directives = {"language_level": 3, "linetrace": TRACE, **directives}
     return cythonize(
         extensions, compiler_directives=directives, build_dir=BUILD_DIR, nthreads=JOBS, quiet=True
     )
@@ -170,6 +170,8 @@ def compiled(name: str, sources: list[str]) -> list[Extension]:
     for made in extensions:
         made.extra_compile_args = [*made.extra_compile_args, *FLAGS]
         made.include_dirs.append("build/pyraft_fast")  # where a group with a dot has its headers
+        for path in map(Path, made.sources):
+            path.write_text(TOP_LEVEL.sub(rf"{ONCE} \g<0>", path.read_text()))
     return extensions
 
 
