@@ -6,8 +6,10 @@ that. The tests need nodes that react to SIGINT.
 
 from __future__ import annotations
 
+import gc
 import signal
 import threading
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -59,6 +61,25 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="of a test with many cases run the first one only",
     )
     parser.addoption("--every", type=int, default=1, help="run every second test, or third ...")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Iterator[None]:
+    """Collecting makes millions of objects that all stay, so the garbage collector can rest."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def small_heap() -> Iterator[None]:
+    """Many tests collect garbage. Spare them the objects that earlier files have left."""
+    yield
+    gc.collect()
+    gc.freeze()
 
 
 def is_long(item: pytest.Item) -> bool:

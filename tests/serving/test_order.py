@@ -44,6 +44,7 @@ def test_dice_of_other_threads_are_their_own(tmp_path: Path) -> None:
         assert inside is node.in_loop(lambda: node.engine.random)
 
 
+@pytest.mark.long
 def test_long_local_answers_do_not_leave_commands_behind(tmp_path: Path) -> None:
     """With a fast reader the kernel accepts all output, so no callback resumes the connection."""
     with running(tmp_path) as node, node.client() as client:

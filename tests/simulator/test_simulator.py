@@ -153,6 +153,7 @@ def test_a_node_that_does_not_come_up_needs_a_reason(
     assert checks.STOPPED in text and str(error) in text
 
 
+@pytest.mark.long
 def test_a_fault_excuses_no_other_stop(monkeypatch: pytest.MonkeyPatch) -> None:
     """A failed sync may stop a node, but here the node gives a different reason."""
     monkeypatch.setattr(checks.CheckedWal, "lost", lambda *_: InvariantError("it is odd"))
