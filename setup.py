@@ -15,7 +15,7 @@ import sys
 import sysconfig
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from glob import glob
 from importlib.metadata import version
 from multiprocessing import get_context, set_start_method
@@ -208,7 +208,7 @@ def beside(function: Callable[..., Any], *given: Any) -> Callable[[], Any]:
 class Progress:
     """Reports each tenth of the C source that has been compiled."""
 
-    def __init__(self, sources: list[str]) -> None:
+    def __init__(self, sources: set[str]) -> None:
         self._total_bytes = sum(map(os.path.getsize, sources))
         self._done_bytes = 0
         self._lock = Lock()
@@ -247,7 +247,7 @@ class BuildSideBySide(build_ext):
         self.compiler.linker_so = [flag for flag in linker if not flag.startswith("-Wl,-rpath,")]
         pool = ThreadPoolExecutor(JOBS)
         compile_some = self.compiler.compile
-        progress = Progress([source for made in self.extensions for source in made.sources])
+        progress = Progress({source for made in self.extensions for source in made.sources})
 
         def compile_one(source: str, **options: Any) -> str:
             (made,) = self.compiler.object_filenames([source], output_dir=options["output_dir"])
@@ -272,12 +272,16 @@ class BuildSideBySide(build_ext):
             progress.advance(source)
             return made
 
+        # Both mypyc groups list its run-time library. Each file must be written only once, or
+        # one group could link it while the other overwrites it.
+        jobs: dict[str, Future[str]] = {}
+        lock = Lock()
+
         def compile_all(sources: list[str], **options: Any) -> list[str]:
-            done = {
-                source: pool.submit(compile_one, source, **options)
-                for source in sorted(sources, key=os.path.getsize, reverse=True)
-            }
-            return [done[source].result() for source in sources]
+            with lock:
+                for source in sorted({*sources} - {*jobs}, key=os.path.getsize, reverse=True):
+                    jobs[source] = pool.submit(compile_one, source, **options)
+            return [jobs[source].result() for source in sources]
 
         self.compiler.compile = compile_all
         with pool:
