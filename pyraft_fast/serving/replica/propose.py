@@ -236,9 +236,14 @@ class Proposer:
     def _schedule(self) -> None:
         if not self._turn_scheduled:
             self._turn_scheduled = True
-            self._loop.call_soon(self._turn_end)
+            self._loop.call_soon(self.end_turn)
 
-    def _turn_end(self) -> None:
+    def take_turn(self) -> bool:
+        """Schedule nothing until the caller calls `end_turn`. False: it is scheduled already."""
+        is_free, self._turn_scheduled = not self._turn_scheduled, True
+        return is_free
+
+    def end_turn(self) -> None:
         """Send the open batch at the end of a turn, unless it is worth letting it grow."""
         batch = self.open
         self._turn_scheduled = False

@@ -162,15 +162,22 @@ class ReadQueue:
         self._arm()
         if not self._turn_scheduled:
             self._turn_scheduled = True
-            self._loop.call_soon(self._turn_end)
+            self._loop.call_soon(self.end_turn)
 
-    def _turn_end(self) -> None:
+    def take_turn(self) -> bool:
+        """Schedule nothing until the caller calls `end_turn`. False: it is scheduled already."""
+        is_free, self._turn_scheduled = not self._turn_scheduled, True
+        return is_free
+
+    def end_turn(self) -> None:
+        """Ask for the rounds of the open groups."""
         self._turn_scheduled = False
         if not self.serving:
             return
-        for level in (self.linearizable, self.lease):
-            if level.open.origins:
-                self._ask(level.take())
+        if self.linearizable.open.origins:
+            self._ask(self.linearizable.take())
+        if self.lease.open.origins:
+            self._ask(self.lease.take())
 
     def _ask(self, group: ReadGroup) -> None:
         self._contexts += 1
@@ -186,7 +193,7 @@ class ReadQueue:
             held, self._held = self._held, []
             for group in held:
                 self._ask(group)
-            self._turn_end()
+            self.end_turn()
 
     def hold(self) -> None:
         """Consensus has ended: keep the pending rounds until there is a leader again."""
