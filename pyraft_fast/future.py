@@ -7,7 +7,6 @@ The serving thread sets the answer. Other threads can block, poll, register a ca
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 import threading
 from collections.abc import Callable, Generator, Sequence
@@ -299,8 +298,10 @@ class Future(Pending[Any]):
                     waiter.set_result(None)
 
             def tell(_: Future) -> None:
-                with contextlib.suppress(RuntimeError):  # the waiting loop is closed
+                try:
                     loop.call_soon_threadsafe(wake)
+                except RuntimeError:  # the waiting loop is closed
+                    return
 
             try:
                 if self._join(self._callbacks, tell):

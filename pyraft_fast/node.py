@@ -233,10 +233,10 @@ class RaftNode(Embedded):
         return self.machines.find(machine)
 
     def _ask(self, words: list[Any], level: ReadLevel | None = None) -> Future:
-        read = self.machines.reads.get(words[0])
-        if read is None:
-            return self.machines.pinning(self.engine.submit)(words)
-        return self.engine.submit_read([read[0], *words[1:]], level, read[1])
+        method, pinned = self.machines.methods[words[0]]
+        if method.is_write:
+            return self.machines.submit_pinned(self.engine.submit, words)
+        return self.engine.submit_read([pinned, *words[1:]], level, method.waits)
 
     def _ask_retrying(self, timeout: float, words: list[Any]) -> Future:
         return self._retrier.ask(timeout, words)

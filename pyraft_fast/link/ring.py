@@ -27,6 +27,9 @@ class Reader:
         self._ring = ring
         self._writer_bell = writer_bell
         self._held = False  # views were handed out and not released
+        self.sleep = ring.sleep  # False if the reader should take records instead
+        self.posted = ring.posted  # the writer's three words, or None while they are changing
+        self.heard = ring.heard  # the total number of bytes that the writer has read from the pipe
 
     def take(self, bytes_max: int) -> list[memoryview | bytes]:
         """Return about `bytes_max` bytes of records. The views are valid until `release`.
@@ -45,18 +48,6 @@ class Reader:
         """Free the space of all taken records, and wake the writer if it is waiting for space."""
         self._held = False
         self._give_back()
-
-    def sleep(self) -> bool:
-        """Announce that the reader will sleep. Returns False if it should take records instead."""
-        return self._ring.sleep()
-
-    def posted(self) -> tuple[int, int, int] | None:
-        """The three words that the writer posted, or None while they are being changed."""
-        return self._ring.posted()
-
-    def heard(self) -> int:
-        """The total number of bytes that the writer has read from the pipe."""
-        return self._ring.heard()
 
     def _give_back(self) -> None:
         if self._ring.release():

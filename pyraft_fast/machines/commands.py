@@ -68,7 +68,7 @@ class Machines:
         node.store.changes.on_replaced = self.feed.replaced
         self.versions = Registry(self._work)
         self._known: dict[type[Machine], Machine] = {}
-        self.reads: dict[str, tuple[str, bool]] = {}  # by name: (pinned name, whether it may wait)
+        self.methods: dict[str, tuple[Method, str]] = {}  # the newest by name, and its pinned name
         self.checks = is_checked  # check every read for changes, not one in 16
         self._is_guarded = is_checked  # watch what writes do
 
@@ -101,8 +101,7 @@ class Machines:
         self._known[kind] = lineage.newest.machine
         self.versions.add(lineage)
         for name, method in lineage.newest.methods.items():
-            if not method.is_write:
-                self.reads[name] = (method.pinned, method.waits)
+            self.methods[name] = (method, method.pinned)
         releases = lineage.releases.values()
         tables = [*lineage.newest.tables.values()]
         for name in dict.fromkeys(name for release in releases for name in release.methods):
@@ -169,21 +168,16 @@ class Machines:
             raise TryAgain(f"'{work.command}' was not executed: {lineage.conflict}")
         return lineage.releases[active].machine
 
-    def pinning(self, submit: Ask) -> Ask:
-        """Wrap `submit`, so that this program's calls get their own meaning or are refused."""
-
-        def ask(words: list[Any]) -> Future:
-            lineage = self.versions.lineages[words[0].partition(".")[0]]
-            method, store = lineage.newest.methods[words[0]], self._node.store
-            pinned = [method.pinned, *words[1:]]
-            if store.level >= MACHINES_LEVEL or not method.is_write:
-                return submit(pinned)
-            # The cluster cannot pass this node's version, so it is enough that it has reached it.
-            if getattr(store.agreement.commands.get(method.name), "version", 1) >= method.since:
-                return submit(words)
-            return _Fallback(submit, pinned, words)
-
-        return ask
+    def submit_pinned(self, submit: Ask, words: list[Any]) -> Future:
+        """Call `submit`, so that this program's call gets its own meaning or is refused."""
+        (method, name), store = self.methods[words[0]], self._node.store
+        pinned = [name, *words[1:]]
+        if store.level >= MACHINES_LEVEL or not method.is_write:
+            return submit(pinned)
+        # The cluster cannot pass this node's version, so it is enough that it has reached it.
+        if getattr(store.agreement.commands.get(method.name), "version", 1) >= method.since:
+            return submit(words)
+        return _Fallback(submit, pinned, words)
 
     def reading(
         self, kind: type[M], look: Callable[[M], Any],

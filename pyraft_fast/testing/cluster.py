@@ -152,7 +152,7 @@ class Cluster:
         return answer_of(self._submit(words))
 
     def _call(self, words: list[Any]) -> Future:
-        return self._leader.node.machines.pinning(self._submit)(words)
+        return self._leader.node.machines.submit_pinned(self._submit, words)
 
     def _submit(self, words: Sequence[Any]) -> Future:
         answer: Future = self._leader.node.engine.submit(words)

@@ -246,7 +246,7 @@ class Engine:
 
     def in_direct_read(self) -> bool:
         """Whether this thread of the program is inside a read. The serving thread waits for it."""
-        direct = None if self._service is None else self._service.direct
+        direct = None if self._service is None or self._loop is None else self._service.direct
         return direct is not None and direct.thread == threading.get_ident()
 
     # Starting and stopping
@@ -400,7 +400,8 @@ class Engine:
 
         Both the words and the reply are copied. Handlers of reads and writes cannot submit writes.
         """
-        if not isinstance(words, Iterable) or isinstance(words, (str, bytes)):
+        is_list = type(words) is list  # the other tests are slow
+        if not is_list and (not isinstance(words, Iterable) or isinstance(words, (str, bytes))):
             future = Future(words, offset)
             future.set(CommandError(f"a command is a list of words, not {words!r:.200}"))
             return future
@@ -494,9 +495,19 @@ class Engine:
         calls, service = self._calls, self._service
         if service is None:
             return
-        for _ in range(min(len(calls), CALLS_PER_TURN)):
-            service.call(calls.popleft())
-        service.shard.settle()
+        # The queue has gathered the calls already. Sending them in the loop's next turn would cost
+        # a system call, and a wait for the interpreter if the program keeps that busy.
+        shard = service.shard
+        sends, asks = shard.proposer.take_turn(), shard.read_queue.take_turn()
+        try:
+            for _ in range(min(len(calls), CALLS_PER_TURN)):
+                service.call(calls.popleft())
+            shard.settle()
+        finally:
+            if sends:
+                shard.proposer.end_turn()
+            if asks:
+                shard.read_queue.end_turn()
         if calls and self._loop is not None and not self._calls_queued:
             self._calls_queued = True  # clients have their turn before the rest
             self._loop.call_soon(self._dispatch_calls)
