@@ -27,7 +27,7 @@ from pyraft_fast.worker.data.store import Context
 from pyraft_fast.worker.gate import signature_of
 from pyraft_fast.worker.lua.caller import READER, UNKNOWN, WRITER, ScriptCaller
 from pyraft_fast.worker.lua.costs import COMMAND_STEPS_MAX, GROUP_STEPS, each_argument, size_of
-from pyraft_fast.worker.lua.engine import FLAGS, METERED_LEVEL, Engine, Journal
+from pyraft_fast.worker.lua.engine import FLAGS, METERED_LEVEL, NEWER_LEVEL, Engine, Journal
 from pyraft_fast.worker.lua.repeatable import ScriptScans, check_object, memory_usage
 from pyraft_fast.worker.spec import READ, Commands, CommandSpec, level_of, sub
 from pyraft_fast.worker.syntax import ANY
@@ -90,13 +90,19 @@ class ScriptRun(Journal):
         self._is_moving: bool = router is not None and router.touched is not None
         self._scans: dict[int | str, ScriptScans] = {}  # by database
 
+    def _is_too_new(self, name: str) -> bool:
+        """Whether nodes of this level may not know a command. Level 3's were never hidden."""
+        return level_of(name.lower()) > max(self._store.level, METERED_LEVEL)
+
     def _admit(self, words: list[str]) -> ScriptRow:
         """Look up a command. Raises RaftException unless this script may run it."""
         row = ROWS.get(words[0]) or ROWS.get(words[0].lower())
         if row is None or row.level > self._store.level:
-            if level_of(words[0].lower()) > self._store.level:  # answer as older nodes do
+            if self._is_too_new(words[0]):
                 raise CommandError(UNKNOWN)
             raise self._gate.admit(self._caller, None, words)
+        if row.is_rank and len(words) > 3 and not self._store.allows(NEWER_LEVEL):
+            raise self._caller.malformed(row.signature, words)  # before permissions and prices
         verdict = self._gate.admit(self._caller, row.signature, words)
         if verdict is not None:
             raise verdict
@@ -156,6 +162,8 @@ class ScriptRun(Journal):
 
     def may_call(self, words: list[str]) -> bool:
         """See `Journal`."""
+        if self._is_too_new(words[0]):
+            raise ValueError("Invalid command passed to redis.acl_check_cmd()")
         return may_call(self._user, words)
 
     def end(self) -> None:
@@ -229,6 +237,7 @@ class ScriptRow:
         self.price = each_argument(spec.argument_steps) if spec.argument_steps else spec.price
         self.pads, self.pages = spec.pads, spec.pages
         self.selects = spec.name == "select"
+        self.is_rank = spec.name in ("zrank", "zrevrank")  # WITHSCORE came with level 4
         self.is_outcome = self.selects or spec.logged  # it decides what the script changes
 
 

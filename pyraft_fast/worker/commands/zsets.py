@@ -176,8 +176,6 @@ def do_zcard(context: Context, words: Words) -> int:
 
 def _rank(store: Store, words: Words, from_highest: bool) -> Any:
     has_option = len(words) > 3
-    if has_option and not store.allows(4):
-        raise CommandError("Wrong number of args calling Redis command from script")
     if len(words) > 4:
         raise arity_error(str(words[0]).lower())
     if has_option and option(words[3]) != "WITHSCORE":

@@ -46,8 +46,15 @@ FLAGS: Final = frozenset(
 # process may be out of descriptors, or a deployment may have removed the installation.
 SOURCES: Final = {
     name: resources.files("pyraft_fast.worker.lua").joinpath(f"{name}.lua").read_bytes()
-    for name in ("json", "level3", "msgpack", "sandbox")
+    for name in ("json", "level3", "level4", "msgpack", "sandbox")
 }
+# Redis accepts control characters in strings, and numbers such as +1, inf and NaN. A switch inside
+# json.lua would cost the scripts of earlier levels more steps.
+LAX_JSON: Final = (
+    SOURCES["json"]
+    .replace(rb"""find(text, '["\\%z\1-\31]', from)""", rb"""find(text, '["\\%z]', from)""")
+    .replace(b'find(letter, "[%d%-]")', b'find(letter, "[%d%-%+iInN]")')
+)
 
 
 class NoRoom(Exception):
@@ -97,9 +104,9 @@ class Interpreter:
             b"double_of": libraries.double_of,
             b"may_call": libraries.answering(partial(_may_call, self._random)),
             b"level3": SOURCES["level3"] if is_metered else None,
-            b"level4": level >= NEWER_LEVEL,
+            b"level4": SOURCES["level4"] if level >= NEWER_LEVEL else None,
             b"log": partial(_log, self._random),
-            b"json": SOURCES["json"],
+            b"json": LAX_JSON if level >= NEWER_LEVEL else SOURCES["json"],
             b"msgpack": SOURCES["msgpack"],
             b"text_bytes_max": SCRIPT_TEXT_BYTES_MAX,
             b"out_of_memory": OUT_OF_MEMORY.encode(),

@@ -1,6 +1,6 @@
 -- cjson as Redis exposes it, with the same output and errors.
 
-local null, is_lax = ...
+local null = ...
 local byte, char, find, floor, format, gsub, sub, concat =
   string.byte, string.char, string.find, math.floor, string.format, string.gsub, string.sub,
   table.concat
@@ -92,10 +92,6 @@ end
 
 -- Decoding
 
--- Redis accepts control characters in strings, and numbers such as +1, inf and NaN.
-local TEXT_STOP = is_lax and '["\\%z]' or '["\\%z\1-\31]'
-local NUMBER_START = is_lax and "[%d%-%+iInN]" or "[%d%-]"
-
 local PLAIN = { ['"'] = '"', ["\\"] = "\\", ["/"] = "/", b = "\b", f = "\f", n = "\n", r = "\r",
   t = "\t" }
 local WORDS = { t = { "true", true }, f = { "false", false }, n = { "null", null } }
@@ -131,7 +127,7 @@ end
 local function text_at(text, at) -- `at` is just after the opening quote
   local parts, from = nil, at
   while true do
-    local stop = find(text, TEXT_STOP, from)
+    local stop = find(text, '["\\%z\1-\31]', from)
     local letter = stop and sub(text, stop, stop)
     if letter == '"' then
       local rest = sub(text, from, stop - 1)
@@ -210,7 +206,7 @@ function value_at(text, at, depth)
   local word = WORDS[letter]
   if word and sub(text, at, at + #word[1] - 1) == word[1] then return word[2], at + #word[1] end
   local _, stop = find(text, "^[%w%.%+%-]+", at)
-  local number = stop and find(letter, NUMBER_START) and tonumber(sub(text, at, stop))
+  local number = stop and find(letter, "[%d%-]") and tonumber(sub(text, at, stop))
   if not number then expected("value", text, at) end
   return number, stop + 1
 end

@@ -173,22 +173,7 @@ local function log(level, ...)
     error("Invalid debug level.", 2)
   end
 end
-
-if host.level4 then -- earlier levels must take the same number of steps as they did
-  log = function(level, ...)
-    if select("#", ...) == 0 then error("redis.log() requires two arguments or more.", 2) end
-    if type(level) ~= "number" then error("First argument must be a number (log level).", 2) end
-    if not (level >= 0 and level <= 3) then error("Invalid debug level.", 2) end
-    local parts = {}
-    for _, part in ipairs({ ... }) do
-      if type(part) == "string" or type(part) == "number" then
-        parts[#parts + 1] = sub(part, 1, 1000)
-      end
-    end
-    host.log(level, table.concat(parts, " "))
-  end
-end
-
+if host.level4 then log = assert(loadstring(host.level4, "=level4"))(host.log) end
 local function setresp(...)
   local version = ...
   if select("#", ...) ~= 1 then error("redis.setresp() requires one argument.", 2) end
@@ -319,18 +304,13 @@ local while_loading = shielded(setmetatable({
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
   REDIS_VERSION = host.version, REDIS_VERSION_NUM = host.version_number,
 }, { __index = no_global }))
-
--- Valkey's libraries say `server` instead of `redis`.
-local valkey_names = setmetatable({ server = while_loading }, { __index = no_global })
-local beneath_library = { __index = host.level4 and valkey_names or no_global }
-
+local valkey_names = host.level4 and setmetatable({ server = while_loading }, { __index = no_global })
 local function part(name) return assert(loadstring(host[name], "=" .. name)) end
-
+local beneath_library = valkey_names or no_global -- no line may move; see level4.lua
 local texts = search()
 texts.rep, texts.dump = bounded_rep, false
 
-local json_of = part("json")
-local new_json = host.level4 and function(null) return json_of(null, true) end or json_of
+local new_json = part("json")
 local json, json_settings, reset_json = new_json(newproxy())
 local base = {
   _VERSION = _VERSION, assert = assert, error = error, ipairs = ipairs, rawequal = rawequal,
@@ -448,7 +428,7 @@ local function run_library(library, name, keys, argv)
   local own = { redis = while_loading }
   local load = scripts[library]
   setfenv(load, environment_of(own))
-  setmetatable(own, beneath_library)
+  setmetatable(own, { __index = beneath_library })
   registered = { by_name = {} }
   local function work()
     load()
