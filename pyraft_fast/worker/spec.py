@@ -12,6 +12,7 @@ read the spec.
 
 from __future__ import annotations
 
+import inspect
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
@@ -146,6 +147,7 @@ class CommandSpec:
 
     # A program's commands
     alias_of: str = ""  # the built-in command that it is another name for
+    is_wrapper: bool = False  # `functools.wraps` a built-in handler, and is bound like one
     machine: str = ""  # the typed machine that it belongs to, whose name counts as its key
     stated: Stated | None = None  # see `versions`
     codes: Callable[[], tuple[int, int]] | None = None  # in place of `fingerprint` and `reach_of`
@@ -168,7 +170,7 @@ class CommandSpec:
     @property
     def is_built_in(self) -> bool:
         """Whether it is ours, under its own name."""
-        return self.source is Source.BUILT_IN and not self.alias_of
+        return self.source is Source.BUILT_IN and not (self.alias_of or self.is_wrapper)
 
     @property
     def parent(self) -> str:
@@ -208,7 +210,7 @@ class CommandSpec:
         found = [*self._subjects(), "fast" if self.fast else "slow"]
         if self.is_blocking:
             found.append("blocking")
-        if self.source is not Source.BUILT_IN:
+        if self.source is not Source.BUILT_IN or self.is_wrapper:
             found.append(self.machine or CUSTOM)
         return frozenset(found)
 
@@ -320,6 +322,8 @@ def spec_for(
         facts["syntax"] = " ".join(words if most == least else [*words, "[argument ...]"])
         facts["summary"], facts["acl"] = "A handler of this program.", "" if kind == LOCAL else kind
     facts |= _documented(name, function)
+    if not own.machine and declared(inspect.unwrap(function)).name:
+        facts |= {"source": Source.BUILT_IN, "is_wrapper": True}
     if ours is None and not own.machine and facts.get("keys", NO_KEYS) == NO_KEYS:
         facts["has_any_key"] = True
     return replace(own, **facts)

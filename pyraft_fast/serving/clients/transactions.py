@@ -264,7 +264,8 @@ def _steps_of(commands: list[tuple[Row, list[str]]], host: Any) -> int:
     for row, words in commands:
         spec, context = row.spec, inside(host, database_at(row.offset))
         if spec.price is not None and not spec.pages and spec.group != "geo":
-            steps += min(spec.price(context, words, None), COMMAND_STEPS_MAX)
+            named = [spec.alias_of or spec.name, *words[1:]]
+            steps += min(spec.price(context, named, None), COMMAND_STEPS_MAX)
     return steps
 
 
