@@ -20,7 +20,7 @@ from pyraft_fast.sharding.edits import COLLECTIONS, Editor, key_of, plain_key, p
 from pyraft_fast.sharding.router import Touched
 from pyraft_fast.sharding.state import ENTRY
 from pyraft_fast.worker.commands.once import ANSWERS, SESSIONS
-from pyraft_fast.worker.data.codes import freeze, shift_clock, shifted
+from pyraft_fast.worker.data.codes import STREAM, freeze, shift_clock, shifted
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.types import ExpiringHash, SortedSet, Stream
 
@@ -70,7 +70,7 @@ def _take_key(stores: list[Store], touched: Touched, key: Any) -> bytes:
             raise CommandError(
                 f"key {key!r:.100} has fields that expire; send RAFT.UPGRADE to both groups"
             )
-        return _checked(key, _pack_key(stores, key))
+        return _checked(key, _pack_key(stores, key, is_for_older=True))
     if not any(_is_long(dict.get(store.data, key)) for store in stores):
         packed = _pack_key(stores, key)
         if len(packed) <= CHUNK_BYTES:
@@ -106,11 +106,15 @@ def _checked(key: Any, packed: bytes) -> bytes:
     return packed
 
 
-def _pack_key(stores: list[Store], key: Any, has_deadlines: bool = True) -> bytes:
+def _pack_key(
+    stores: list[Store], key: Any, has_deadlines: bool = True, is_for_older: bool = False
+) -> bytes:
     item = [plain_key(key)]
     for store in stores:
         if key in store.data:
             code, value = freeze(dict.__getitem__(store.data, key))  # a packed value stays packed
+            if is_for_older and code == STREAM:  # below level 4, consumers have no active times
+                value[1] = [group[:6] for group in value[1]]
             deadline = store.deadlines.get(key) if has_deadlines else None
             item.append([store.number, code, value, deadline])
     return packb(item)

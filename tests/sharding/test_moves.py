@@ -14,6 +14,7 @@ from pyraft_fast.moving.rebalance import plan
 from pyraft_fast.sharding import chunks, keys
 from pyraft_fast.sharding.backups import Parts
 from pyraft_fast.sharding.codec import encode
+from pyraft_fast.sharding.edits import Editor
 from pyraft_fast.sharding.entries import apply_entry
 from pyraft_fast.sharding.guards import guarded
 from pyraft_fast.sharding.router import Router, Touched
@@ -298,3 +299,29 @@ def test_flags_of_a_program_do_not_divide_its_cluster():
     raft.add_default_flags(parser)
     given = raft.settings_of(parser.parse_args(["-a", "127.0.0.1:5010", "--group-number", "0"]))
     assert (given["group_count"], given["group_number"]) == (1, None)
+
+
+def test_group_below_level_4_gets_no_active_times(moving):
+    """Its older nodes could not read them."""
+    source, target = moving
+    source.store.agree(Agreement(4))
+    for line in (
+        "xadd {a}x * f v",
+        "xgroup create {a}x g 0",
+        "xreadgroup group g c streams {a}x >",
+    ):
+        source.run(line)
+    take(source, target)
+    assert target.store.level < 4
+    assert target.store.find("{a}x").groups["g"].consumers["c"].active_ms == 0
+
+
+def test_fields_keep_their_time_whatever_a_handler_has_stored_in_them(moving):
+    source, target = moving
+    for group in moving:
+        group.store.agree(Agreement(4))
+    source.router.touched = Editor()
+    source.run("hsetex {a}h px 100 fields 1 f v")
+    source.store.find("{a}h")["f"] = (1, 2)
+    take(source, target)
+    assert target.run("hpttl {a}h fields 1 f") == [100]

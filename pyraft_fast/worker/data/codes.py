@@ -123,6 +123,10 @@ def shift_clock(code: int, plain: Any, ms: int) -> None:
         shift_times(plain, ms)
     elif code == EXPIRING_HASH:
         plain[2::3] = [shifted(deadline, ms) for deadline in plain[2::3]]
+    elif code == TAGGED and plain[0] == _EXPIRING:
+        flat = _untag_whole(plain[2:])
+        shift_clock(EXPIRING_HASH, flat, ms)
+        plain[2:] = _tag(flat, [])
 
 
 def shifted(deadline: int | None, ahead_ms: int) -> int | None:
