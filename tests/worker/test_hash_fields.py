@@ -220,3 +220,23 @@ def test_hash_that_a_handler_stores_elsewhere_is_a_plain_dict(node: FakeNode, pl
     handle(node, lambda data: data.__setitem__("g", place(data.pop("h"))))
     stored = node.data["g"]
     assert type(stored[0] if type(stored) is list else stored) is dict
+
+
+def test_handler_sees_no_expired_field_that_its_entry_has_restored(node: FakeNode) -> None:
+    """After SWAPDB, only a node that has replayed the log would remove it first."""
+    payload = text(node.run("dump", "h"))
+    for line in ("del h", "swapdb 0 1", "swapdb 0 1"):
+        run(node, line)
+    node.store.fields.clear()  # as a leader's search for the next deadline leaves it
+    node.clock_ms += 2000
+    for one in (node, restarted(node)):
+        one.run("restore", "h", "0", payload)
+        handle(one, lambda data: data.__setitem__("seen", list(data["h"])))
+        assert one.data["seen"] == ["dated", "lasting"]
+
+
+@pytest.mark.xfail(strict=True, reason="listings look only at the deadlines of keys")
+def test_listings_hide_a_hash_whose_fields_have_all_expired(node: FakeNode) -> None:
+    run(node, "hdel h dated lasting")
+    node.clock_ms += 1000
+    assert (run(node, "exists h"), run(node, "keys *"), run(node, "dbsize")) == (0, [], 0)

@@ -419,6 +419,11 @@ class Store:
         if type(value) is ExpiringHash:
             self.clear_ttl(key)
             self.load_thawed(key, value, deadline)
+            # A handler later in this entry must not find expired fields.
+            if self.fields.is_over(value):
+                self.fields.remove_key(key)
+            else:
+                self.fields.drop_due(key, value, self.fields.due(value))
             return
         self.put(key, value)
         if deadline is not None:
