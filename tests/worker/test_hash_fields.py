@@ -210,6 +210,16 @@ def test_handler_may_change_the_hash_in_place(node: FakeNode) -> None:
         assert one.data["h"]["brief"] == (1, 2)
 
 
+def test_handler_that_is_rolled_back_leaves_the_old_deadlines(node: FakeNode) -> None:
+    def spoil(data: Any) -> None:
+        data["h"]["wrong"] = object()
+        run(node, "hsetex h ex 9 fields 1 new v")
+
+    with pytest.raises(TypeError, match="cannot be stored"):
+        handle(node, spoil)
+    assert node.data["h"].timetables == ({"brief": START_MS + 1000}, {"dated": DATE_MS})
+
+
 @pytest.mark.parametrize(
     "place",
     [lambda fields: fields, copy.copy, copy.deepcopy, lambda fields: [fields]],

@@ -25,7 +25,7 @@ from pyraft_fast.worker.spec import built_in
 
 if TYPE_CHECKING:
     from pyraft_fast.worker.data.databases import Databases
-    from pyraft_fast.worker.data.store import Store
+    from pyraft_fast.worker.data.store import Context, Store
 
 LEVEL: Final = 2  # the agreement level that introduced users
 STORE: Final = "acl:users"  # no machine has such a name
@@ -223,8 +223,8 @@ def _at_once() -> Future:
     return answer
 
 
-def do_change(node: Any, words: list[Any]) -> Any:
+def do_change(context: Context, words: list[Any]) -> Any:
     """Entry `SET name rules`, or `DELETE names`."""
-    if node.store.level < LEVEL:
+    if context.store.level < LEVEL:
         raise TryAgain("not all nodes supported users when this change was logged; try again")
-    return node.store.databases.users.apply(words)
+    return context.store.databases.users.apply(words)

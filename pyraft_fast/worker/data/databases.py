@@ -27,7 +27,7 @@ from pyraft_fast.worker.gate import Gate
 from pyraft_fast.worker.words import int32
 
 if TYPE_CHECKING:
-    from pyraft_fast.worker.data.store import Store
+    from pyraft_fast.worker.data.store import Context, Store
 
 LEVEL: Final = 2  # the agreement level that introduced databases
 COUNT: Final = "databases"  # the name of an entry at `agreement.SYSTEM_OFFSET`
@@ -90,9 +90,9 @@ def run_apart(node: Any, function: Callable[..., Any], words: Any) -> Any:
     return store.databases.change(store.number, str(words[0]), lambda _: function(node, words))
 
 
-def do_count(node: Any, words: Any) -> None:
+def do_count(context: Context, words: Any) -> None:
     """Apply `COUNT number`, which sets the number of databases. Higher ones keep their keys."""
-    node.store.databases.count = words[1]
+    context.store.databases.count = words[1]
 
 
 class _Part(NamedTuple):

@@ -110,7 +110,9 @@ def put_back(value: Any, held: Any, stored: Stored) -> None:
                 del value[name]
         value.update(held[0])
     elif isinstance(value, dict) and isinstance(held, dict):
-        dict.clear(value)  # an `ExpiringHash` keeps its deadlines
+        for name in value.keys() - held.keys():
+            del value[name]
+        dict.clear(value)  # an `ExpiringHash` keeps the deadlines of its old fields
         value.update(held)
     elif isinstance(value, (list, RedisList)) and held is not None:
         value[:] = held

@@ -23,7 +23,7 @@ from pyraft_fast.protocol.replies import Status
 from pyraft_fast.worker.types import ExpiringHash, LongList, RedisList, RedisSet, SortedSet, Stream
 
 if TYPE_CHECKING:
-    from pyraft_fast.worker.data.store import Key, Store
+    from pyraft_fast.worker.data.store import Context, Key, Store
     from pyraft_fast.worker.words import Words
 
 LEVEL: Final = 2  # the agreement level that introduced watches
@@ -208,26 +208,27 @@ class Watches:
             raise StorageError(f"a watch in a snapshot is malformed: {error}") from error
 
 
-def do_watch(node: Any, words: Words) -> Status:
+def do_watch(context: Context, words: Words) -> Status:
     """Apply `WATCH name keys is_new [database]`; `is_new` refers to that database."""
     _, name, keys, is_new, *databases = words
-    if node.store.level < LEVEL:
+    if context.store.level < LEVEL:
         raise TryAgain("WATCH came into the log before all nodes knew it; try again")
     for number in databases or (0,):
-        node.store.databases.enter(number).watches.add(Watch(*name), keys, is_new)
+        context.store.databases.enter(number).watches.add(Watch(*name), keys, is_new)
     return Status("OK")
 
 
-def do_unwatch(node: Any, words: Words) -> None:
+def do_unwatch(context: Context, words: Words) -> None:
     """Apply `UNWATCH names`."""
-    for store in node.store.databases.all():
+    for store in context.store.databases.all():
         for name in words[1]:
             store.watches.end(Watch(*name))
 
 
-def do_exec(node: Any, words: Words) -> Any:
+def do_exec(context: Context, words: Words) -> Any:
     """Apply `EXEC name writes [database ...]`. Databases are listed unless only 0 is watched.
 
     A write to a database other than 0 has its offset before its name.
     """
-    return node.store.watches.execute(node, words)
+    execute: Any = context.store.watches.execute
+    return execute(context, words)
