@@ -129,7 +129,7 @@ class RaftNode(Embedded):
 
     @property
     def commit_index(self) -> int:
-        """Index of the newest log entry known here to be committed."""
+        """The same as `index`. The leader may have committed later entries."""
         return self.engine.applied_index
 
     @property

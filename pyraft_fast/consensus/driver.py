@@ -3,7 +3,8 @@
 All events of one loop turn (frames, ticks, finished writes, proposals) go into the core first. Then
 a single `take()` returns the work. Messages that do not depend on the disk are sent at once. Writes
 go to the log writer, together with the messages that must wait for them. Committed entries go into
-the ring. Nothing here waits for the disk, a peer or the serving process.
+the ring. Nothing here waits for a peer or the serving process. A leader with followers never waits
+for the disk either; other nodes write small groups in this loop, as long as the disk is fast.
 """
 
 from __future__ import annotations

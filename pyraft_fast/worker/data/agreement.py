@@ -6,7 +6,7 @@ agreement entries, which define the commands that follow them:
     level      what our own commands do to the data: 1 is release 02851c3, 2 is release 147e794.
                A write command's spec names the level that introduced it
     commands   for each of the program's write commands, the version in force or who lacks it
-    shift_ms   how far the wall clock is ahead of the log's clock; see `worker.clock`
+    shift_ms   how far the wall clock is ahead of the log's clock; see `serving.replica.clocks`
 
 For example, all nodes run version 1 of `price`, and node 1 restarts with only version 2. The leader
 proposes to refuse `price` because of node 1. Once all nodes have version 2, it proposes that
