@@ -15,7 +15,7 @@ ROOMS = core consensus machines rdb serving/* sharding storage worker worker/*
 COMPILED = pyraft_fast/limits.py $(wildcard $(ROOMS:%=pyraft_fast/%/*.py))
 SOURCES = setup.py pyproject.toml pyraft_fast/version.py $(wildcard ext/* pyraft_fast/*.pxd $(ROOMS:%=pyraft_fast/%/*.pxd)) $(COMPILED)
 
-.PHONY: run wheel wheels test test-long coverage check bytecode fix clean bench crash fuzz hunt soak
+.PHONY: run wheel wheels test test-long coverage check docs bytecode fix clean bench crash fuzz hunt soak
 
 ## Start one node on 127.0.0.1:$(PORT), its files in ./$(DIR); stop it with Ctrl-C.
 run: $(VENV)/.ready-run
@@ -58,8 +58,13 @@ test-long:
 	done; \
 	[ -z "$$failed" ] || { echo "tests failed on:$$failed" >&2; exit 1; }
 
-## Style and types only; changes nothing.
-check: $(VENV)/.ready-test
+## The manual as a site. A broken link fails the build.
+docs: $(VENV)/.ready-test
+	env -u PYTHONDONTWRITEBYTECODE NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build
+	@echo "to read and search it: $(BIN)/python -m http.server -b 127.0.0.1 -d build/site"
+
+## Style, types and the manual only; changes no source.
+check: $(VENV)/.ready-test docs
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy

@@ -1,7 +1,7 @@
 """Every setting of a node, in one place: its name, type, default, rule and help.
 
 Each field of `Settings` is also an argument of `RaftNode`. Its `Setting` gives the flag and the
-name in CONFIG. The command line, CONFIG and the table in docs/operations.md are generated from
+name in CONFIG. The command line, CONFIG and the tables in docs/settings.md are generated from
 these, and the consensus process gets the same record. So a value is checked by the same rule
 wherever it comes from.
 """

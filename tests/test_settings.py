@@ -1,6 +1,6 @@
-"""Settings: one rule for each, wherever a value comes from, and one table of them in the docs.
+"""Settings: one rule for each, wherever a value comes from, and one page of them in the docs.
 
-`python -m tests.test_settings` prints that table.
+`python -m tests.test_settings` updates that page.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.settings import SETTINGS, Settings
 from pyraft_fast.worker.admin.config import change_settings, show_settings
 
-OPERATIONS = Path(__file__).resolve().parents[1] / "docs" / "operations.md"
+PAGE = Path(__file__).resolve().parents[1] / "docs" / "settings.md"
 HERE = ("1", "127.0.0.1:5010")
 # Values of each setting as people type them, and what they become.
 GOOD: dict[str, list[tuple[str, Any]]] = {
@@ -253,24 +253,32 @@ def test_arguments_that_do_not_exist_are_named() -> None:
         RaftNode(*HERE, fodler="data")  # type: ignore[call-arg]
 
 
-def table() -> str:
-    """The flags of a node as docs/operations.md lists them."""
+def page_as_it_should_be() -> str:
+    """The page, with a table of flags for each section of --help."""
     parser = argparse.ArgumentParser(add_help=False)
     raft.add_default_flags(parser)
-    lines = ["| flag | meaning | in `RaftNode` | in `CONFIG` |", "| --- | --- | --- | --- |"]
-    for action in parser._actions:
-        (flag,) = action.option_strings
-        name = next((name for name, one in SETTINGS.items() if one.flag == flag), "")
-        config = SETTINGS[name].config if name else ""
-        written = f"{flag} {action.metavar or ''}".rstrip()
-        cells = (f"`{written}`", action.help % (), name and f"`{name}`", config and f"`{config}`")
-        lines.append("| " + " | ".join(str(cell) for cell in cells) + " |")
-    return "\n".join(lines).replace("  ", " ") + "\n"
+    lines = [PAGE.read_text().partition("\n\n## ")[0]]
+    for section in parser._action_groups:
+        if section._group_actions:
+            lines += ["", f"## {section.title.capitalize()}", ""]
+            lines += ["| flag | meaning | in `RaftNode` | in `CONFIG` |", "| --- " * 4 + "|"]
+            lines += map(row_of, section._group_actions)
+    return "\n".join(lines) + "\n"
+
+
+def row_of(action: argparse.Action) -> str:
+    (flag,) = action.option_strings
+    name = next((name for name, one in SETTINGS.items() if one.flag == flag), "")
+    config = SETTINGS[name].config if name else ""
+    written = f"{flag} {action.metavar or ''}".rstrip()
+    cells = (f"`{written}`", action.help % (), name and f"`{name}`", config and f"`{config}`")
+    return ("| " + " | ".join(str(cell) for cell in cells) + " |").replace("  ", " ")
 
 
 def test_the_docs_list_all_flags_and_settings() -> None:
-    assert table() in OPERATIONS.read_text(), "see `python -m tests.test_settings`"
+    """If this fails, run `python -m tests.test_settings`."""
+    assert PAGE.read_text() == page_as_it_should_be()
 
 
 if __name__ == "__main__":
-    print(table(), end="")
+    PAGE.write_text(page_as_it_should_be())

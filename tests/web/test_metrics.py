@@ -1,6 +1,6 @@
 """The metrics are one table: a node exports it, and the page, the alerts and the dashboard use it.
 
-`python -m tests.web.test_metrics` prints the table for docs/monitoring.md.
+`python -m tests.web.test_metrics` prints the table for docs/metrics.md.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from pyraft_fast.web.metrics import HISTOGRAM, MEASURES, expose
 
 ROOT = Path(__file__).resolve().parents[2]
 EXAMPLES = ROOT / "examples" / "monitoring"
-PAGE = ROOT / "docs" / "monitoring.md"
+PAGE = ROOT / "docs" / "metrics.md"
 WORDS = re.compile(r"\b(pyraft_\w+|up)\b")
 MS = 1_000_000
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict
 from pathlib import Path
 
@@ -11,12 +10,12 @@ import pytest
 from pyraft_fast import RaftNode
 from pyraft_fast.ready import Queue
 from pyraft_fast.serving.clients import connection_commands  # the last module with commands
-from pyraft_fast.worker.spec import SPECS, Source
+from pyraft_fast.worker.spec import SPECS, CommandSpec, Source
 from pyraft_fast.worker.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
 from tests.serving.rows_of import rows_of
 from tests.worker.fake_node import FakeNode
 
-PAGE = Path(__file__).parents[2] / "docs" / "limits.md"
+PAGE = Path(__file__).parents[2] / "docs" / "commands.md"
 ONE = Keys(1, 1, 1)
 
 
@@ -84,18 +83,29 @@ def test_ready_made_machine_ignores_the_selected_database(tmp_path: Path) -> Non
     assert (length.spec.source, length.offset) == (Source.BUILT_IN, -1)
 
 
+def row_of(name: str, command: CommandSpec) -> str:
+    syntax = f"{name.upper()} {command.syntax}".rstrip().replace("|", "\\|")
+    kind = "" if command.local else command.kind
+    return f"| `{syntax}` | {command.summary} | {kind} |\n"
+
+
 def page_as_it_should_be() -> str:
-    """The page, with a table of commands that is made from the specs."""
+    """The page, with a table for each group of commands that is made from the specs."""
     groups = defaultdict(list)
-    for name, command in SPECS.items():
-        if not command.summary.startswith("Refused") and name != "raft.shutdown":
-            groups[command.group].append(name.upper())
-    rows = "".join(f"| {group} | {' '.join(sorted(groups[group]))} |\n" for group in sorted(groups))
-    before, table, after = re.split(r"(?s)(## Supported commands.*?--- \|\n)", PAGE.read_text())
-    return before + table + rows + after[after.index("\n\n") + 1 :]
+    for name, command in sorted(SPECS.items()):
+        if command.summary.startswith("Refused") or name == "raft.shutdown":
+            continue
+        rows = groups[command.group]
+        rows.append(row_of(name, command))
+        for word, one in sorted(command.subcommands.items()):
+            if word != "help":
+                rows.append(row_of(f"{name} {word}", one))
+    head = "| command | what it does | kind |\n| --- | --- | --- |\n"
+    tables = (f"\n## {group}\n\n{head}{''.join(groups[group])}" for group in sorted(groups))
+    return PAGE.read_text().partition("\n## ")[0] + "".join(tables)
 
 
-def test_the_page_of_limits_lists_all_commands() -> None:
+def test_the_reference_lists_all_commands() -> None:
     """If this fails, run `python -m tests.worker.test_spec`."""
     assert PAGE.read_text() == page_as_it_should_be()
 

@@ -1,0 +1,95 @@
+# `make docs` builds this site into build/site. tools/docs_hooks.py adds the pages outside docs/.
+site_name: pyraft-fast
+site_description: A replicated state machine for Python that speaks the Redis protocol
+site_dir: build/site
+strict: true
+use_directory_urls: false
+extra_css: [site.css]
+hooks: [tools/docs_hooks.py]
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+theme:
+  name: material
+  font: false # it would come from the network
+  features: [content.code.copy, navigation.footer, navigation.sections, navigation.tabs, search.highlight]
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+
+markdown_extensions:
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc:
+      permalink: true
+
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          options:
+            allow_inspection: false
+            docstring_style: null
+            filters: ["!^_", "^__getitem__$"]
+            heading_level: 3
+            members_order: source
+            merge_init_into_class: true
+            show_attribute_values: false
+            show_root_full_path: false
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
+
+nav:
+  - Start:
+      - Overview: index.md
+      - Tutorial: tutorial.md
+      - production.md
+      - from-pyraft.md
+  - Concepts:
+      - machines.md
+      - calls.md
+      - guarantees.md
+      - sharding.md
+  - Guides:
+      - Writing programs:
+          - programs.md
+          - ready.md
+          - client.md
+          - handlers.md
+          - testing-programs.md
+          - applications.md
+          - zookeeper.md
+      - Running a cluster:
+          - operations.md
+          - deployment.md
+          - data.md
+          - security.md
+          - users.md
+          - monitoring.md
+          - upgrading.md
+          - troubleshooting.md
+  - Reference:
+      - api.md
+      - commands.md
+      - settings.md
+      - metrics.md
+      - limits.md
+      - performance.md
+      - CHANGELOG.md
+  - Contributing:
+      - CONTRIBUTING.md
+      - ARCHITECTURE.md
+      - internals.md
+      - formats.md
+      - extending.md
+      - testing.md
+      - benchmarks.md
+      - design-measurements.md
