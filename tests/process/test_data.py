@@ -166,8 +166,8 @@ def test_the_page_as_it_is_typed(tmp_path: Path, source: redis.Redis, node: Node
                 subprocess.Popen(["sh", "-c", f"exec {line}"], **options) for line in serving
             ]
             for line in serving:
-                client = connect(int(line.split()[4].rpartition(":")[2]))
-                eventually(lambda at=client: everything(at) == expected, what=line)
+                with connect(int(line.split()[4].rpartition(":")[2])) as client:
+                    eventually(lambda at=client: everything(at) == expected, what=line)
             if not serving:
                 assert everything(node.client()) == expected, block
         assert len(list((tmp_path / "pyraft-fast").glob("20*-*.backup"))) == 1
