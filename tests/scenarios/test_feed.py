@@ -24,3 +24,14 @@ def test_readers_wake_once_a_command_is_complete() -> None:
         feed.wait(first).add_done_callback(lambda _: seen.append(feed.next - first))
         cluster.client(node).call("ledger.book", "a")
         assert seen == [2]
+
+
+def test_readers_end_although_a_command_hangs() -> None:
+    """`shutdown` gives up on the serving thread after its timeout, and ends the feed itself."""
+    with Cluster(1, prepare=lambda node: node.machines.add(Ledger)) as cluster:
+        host = cluster.leader().host
+        feed = host.machines.feed
+        waiting = feed.wait(feed.next)
+        host.store.changes.deferred = {}  # as while an entry is applied
+        feed.end()
+        assert waiting.done()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -223,3 +224,29 @@ def test_a_loop_of_awaited_reads_lets_other_tasks_run(bench: Bench, step_ms: int
 
     most = 2 if step_ms else 2 * direct.BURST_NS // direct.READ_NS_MIN + 2
     assert asyncio.run(count_reads()) <= most
+
+
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+def test_a_forked_child_does_not_take_its_new_thread_for_a_reading_one(bench: Bench) -> None:
+    """Its threads reuse the ids of the parent's, and would read the copy of the data."""
+    is_reading, may_go_on = threading.Event(), threading.Event()
+    bench.body = lambda: is_reading.set() or may_go_on.wait(60)
+    reader = threading.Thread(target=bench.read_directly)
+    reader.start()
+    assert is_reading.wait(60)
+    pid = os.fork()
+    if not pid:
+        values, together = [], threading.Barrier(8)
+
+        def ask() -> None:
+            values.append(bench.node.engine.submit(["get", "k"]).value)
+            together.wait(60)
+
+        threads = [threading.Thread(target=ask) for _ in range(together.parties)]
+        for action in (threading.Thread.start, threading.Thread.join):
+            for thread in threads:
+                action(thread)
+        os._exit("1" in values)
+    may_go_on.set()
+    reader.join()
+    assert os.waitpid(pid, 0)[1] == 0
