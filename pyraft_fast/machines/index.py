@@ -224,6 +224,10 @@ class Order(View):
         first, last, held, own = self._range(low, high)
         if self.table.store.has_due:
             return len(self.names(low, high, None, False))
-        stored: int = max(0, self._sorted.bisect_left(last) - self._sorted.bisect_left(first))
+        try:
+            stored: int = max(0, self._sorted.bisect_left(last) - self._sorted.bisect_left(first))
+        except BaseException:  # a signal may have left the list's table of positions half built
+            self._sorted._index.clear()
+            raise
         stale = sum(first < self._shard(name).get(name, ()) < last for name in held)
         return stored - stale + len(own)
