@@ -258,6 +258,7 @@ class Machines:
         runs = {at: self._run(lineage, lineage.releases[at], one) for at, one in methods.items()}
         leasts = {at: method.least for at, method in methods.items()}
         is_write = any(method.is_write for method in methods.values())
+        work = self._work
 
         def current(words: Words) -> Run:
             active = lineage.active
@@ -280,6 +281,8 @@ class Machines:
                 return current(words).look(words)
 
             def read(node: Any, words: Words) -> Any:
+                if work.is_open and work.in_direct_read():
+                    return _in_between(work, current(words), words)
                 return current(words).read(words, self.checks)
 
             handler = write if method.is_write else read
@@ -304,6 +307,15 @@ class Machines:
         is_open = any(method.more is not None for method in methods.values())
         most = 0 if is_open else max(method.most for method in methods.values())
         return [newest, "we" if is_write else "r", min(leasts.values()), most]
+
+
+def _in_between(work: Work, run: Run, words: Words) -> Any:
+    """Run a signal handler's read, and let the read that it has interrupted go on."""
+    command, is_write = work.command, work.is_write
+    try:
+        return run.read(words, False)
+    finally:
+        work.command, work.is_write, work.is_open = command, is_write, True
 
 
 class _Fallback(Future):
