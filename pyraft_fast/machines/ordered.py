@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
 
-from pyraft_fast.errors import TryAgain, Unavailable
+from pyraft_fast.errors import TryAgain, Unavailable, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.limits import CALLS_MAX
 from pyraft_fast.machines.calls import Ask, Calls
@@ -48,7 +48,13 @@ class Ordered:
 
     def _send(self, call: Future | None) -> None:
         while call is not None:  # a loop, because many calls in a row may be answered at once
-            sent = self._ask([*call.cmd])
+            try:
+                sent = self._ask([*call.cmd])
+            except BaseException:  # of a signal handler; later calls must not wait for this one
+                sent = Future(call.cmd)
+                sent.set(Uncertain("the call was interrupted"))
+                self._continue(call, sent)
+                raise
             call.depend_on(sent)
             if not sent.done():
                 sent.add_done_callback(partial(self._continue, call))
