@@ -23,7 +23,7 @@ cdef class DirectReads:
     cdef long long _rows_version
     cdef long long _ended_ns
     cdef long long _burst_ns
-    cdef readonly unsigned long thread
+    cdef public unsigned long thread
 
     @cython.locals(level=Level, read=Read)
     cpdef run(self, words, wanted)
