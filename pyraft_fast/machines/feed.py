@@ -149,8 +149,11 @@ class Feed:
         """
         deferred = self._store.changes.deferred
         if deferred is not None and self._waiting:
-            deferred[self._wake] = None
-            return
+            deferred[self._wake_now] = None
+        else:
+            self._wake_now()
+
+    def _wake_now(self) -> None:
         for waiting in list(self._waiting):
             self.leave(waiting)
             waiting.set(None)
@@ -189,7 +192,7 @@ class Feed:
     def end(self) -> None:
         """The node has stopped. Readers get the remaining changes and then finish."""
         self.has_ended = True
-        self._wake()
+        self._wake_now()  # the serving thread may hang in a command
 
     def keep(self) -> None:
         """Buffer changes as soon as the node starts."""
