@@ -25,7 +25,7 @@ from pyraft_fast.embedding import Embedded
 from pyraft_fast.errors import ConfigError, RaftException, StartError, TryAgain, own
 from pyraft_fast.future import Future
 from pyraft_fast.log import read_later
-from pyraft_fast.machines.calls import MachineCalls, Waiting
+from pyraft_fast.machines.calls import Calls, MachineCalls, Waiting  # noqa: F401  # a released name
 from pyraft_fast.machines.commands import Machines
 from pyraft_fast.machines.feed import Position, read_position
 from pyraft_fast.machines.following import Changes, Condition, until

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from threading import RLock
 from types import SimpleNamespace
 from typing import Any
 
@@ -303,7 +304,7 @@ def test_what_is_remembered_is_bounded() -> None:
 
 def test_a_handler_that_is_replaced_while_it_is_looked_up_runs_no_more() -> None:
     worker = MergedWorker(None, BaseWorker(), RedisWorker())
-    host: Any = SimpleNamespace(nid="1", worker_map={0: worker}, store=Store())
+    host: Any = SimpleNamespace(nid="1", worker_map={0: worker}, store=Store(), data_lock=RLock())
     rows, track = rows_of(host), Track(ALL, host.store)
     for replaced in (False, True):
         version = rows.version
