@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Index, Machine, read, write
+from pyraft_fast.errors import TryAgain
 from tests.simulator.cluster import Cluster
 
 SIGNALS: list[Callable[[], object]] = []  # handlers that interrupt the next `Stock.twice`
@@ -105,17 +106,15 @@ def test_ordered_calls_go_on_after_ctrl_c_in_a_read() -> None:
         cluster.wait(stock.set("pen", 2), 3)
 
 
-@pytest.mark.xfail(strict=True, reason="it runs inside the interrupted read, at that read's level")
 def test_a_read_in_a_signal_handler_keeps_its_level(cluster: Cluster) -> None:
     node, answers = cluster.follower(), []
     cluster.cut(node)
     cluster.wait(cluster.leader().host[Stock].set("pen", 2))
     SIGNALS.append(lambda: answers.append(node.host[Stock].get("pen").future))
     node.host.reading("local")[Stock].twice("pen").cancel()
-    assert answers[0].value != 1000
+    assert isinstance(answers[0].value, TryAgain)
 
 
-@pytest.mark.xfail(strict=True, reason="it runs with the caller's context variables")
 def test_a_read_does_not_use_its_callers_decimal_context(cluster: Cluster) -> None:
     host = cluster.follower().host
     usual = cluster.wait(host[Stock].third("pen"))

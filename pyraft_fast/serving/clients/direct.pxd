@@ -23,6 +23,8 @@ cdef class DirectReads:
     cdef long long _rows_version
     cdef long long _ended_ns
     cdef long long _burst_ns
+    cdef object _context
+    cdef bint _must_repeat
     cdef public unsigned long thread
 
     @cython.locals(level=Level, read=Read)

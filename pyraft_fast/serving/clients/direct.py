@@ -13,6 +13,7 @@ releases it.
 from __future__ import annotations
 
 import contextlib
+from contextvars import Context
 from threading import get_ident
 from typing import Any, Final
 
@@ -64,6 +65,8 @@ class DirectReads:
         self._rows_version = -1
         self._ended_ns = 0  # when the last read ended
         self._burst_ns = 0
+        self._context = Context()  # empty like the serving thread's, so decimals round alike
+        self._must_repeat = False
         self.thread = 0  # in which a read is running now
 
     def run(self, words: list[Any], wanted: ReadLevel | None) -> Future | None:
@@ -95,6 +98,18 @@ class DirectReads:
                 data_lock.release()
         finally:
             entries_lock.release()
+
+    def allows_inside(self, wanted: ReadLevel | None) -> bool:
+        """Whether a command may read the data of the running read, given its own level.
+
+        It may come from a signal handler, so it cannot inherit the read's level. If it comes from
+        the read itself, repeating that in the serving thread gives the usual answer.
+        """
+        level: Level = self._queue.default if wanted is None else self._queue.level(wanted)
+        if level.is_current is not None and level.is_current():
+            return True
+        self._must_repeat = True
+        return False
 
     def _find(self, name: str) -> Read | None:
         """A command by its name. A new name is looked up for the next time."""
@@ -131,9 +146,12 @@ class DirectReads:
         queue, row = self._queue, read.row
         began_ns = queue.steady_ns()
         self._host.store.begin_read(queue.clock_ms)
+        self._must_repeat = False
         try:
             value = handed_out(self._perform(row, words))
         except NeedsServingThread:
+            return None
+        if self._must_repeat:
             return None
         ended_ns = queue.steady_ns()
         self._count(level, row, words, ended_ns - began_ns)
@@ -150,7 +168,7 @@ class DirectReads:
     def _perform(self, row: Row, words: list[Any]) -> Any:
         """Like `Row.perform`, but Ctrl-C or sys.exit() in a signal handler reaches the caller."""
         try:
-            return row.function(self._host, copied(words))
+            return self._context.run(row.function, self._host, copied(words))
         except RaftException as error:
             row.tally.fail(error)
             return error

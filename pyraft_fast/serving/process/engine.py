@@ -453,6 +453,10 @@ class Engine:
         service = self._service
         if service is not None and (self.in_loop() or self.in_direct_read()):
             future.giver = threading.get_ident()
+            direct = None if self.in_loop() else service.direct
+            if direct is not None and not direct.allows_inside(level):
+                future.set(TryAgain("this call interrupts a read, and cannot wait for newer data"))
+                return future
             if service.handling or not self.in_loop():
                 self._submit_inside(service, call)
                 return future
