@@ -245,6 +245,7 @@ def test_commands_about_connections_are_refused(scene: Scene) -> None:
     client = scene.client()
     own = {"raft.once", "raft.end", "shutdown"}
     harmless = {"acl", "ping", "echo", "latency", "readonly", "readwrite", "slowlog"}
+    harmless |= {"wait", "waitaof"}
     assert set(connection_commands.COMMANDS) - harmless == rules.REFUSED - own
     for name in ("MULTI", "subscribe", "SHUTDOWN"):
         with pytest.raises(CommandError, match="concerns one connection or node"):

@@ -116,7 +116,7 @@ def test_wait_counts_the_nodes_that_have_the_writes(node: FakeNode, client: Clie
 
     def status() -> Future:
         asked.append(Future())
-        asked[-1].set({"commit": 6 + len(asked), "stable": 99, "peers": peers})
+        asked[-1].set({"commit": 6 + len(asked), "stable": 2**62, "peers": peers})
         return asked[-1]
 
     node.request_status = status  # type: ignore[attr-defined]

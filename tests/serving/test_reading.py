@@ -139,6 +139,7 @@ smismember set a b|zrange zset 0 -1|zrange zset 0 9 BYSCORE|zrevrange zset 0 -1|
 zrank zset a|zcard zset|zcount zset 0 9|zrandmember zset 3|zscan zset 0|zmscore zset a b
 zrangebylex zset - +|hget hash f|hgetall hash|hkeys hash|hvals hash|hlen hash|hscan hash 0
 hrandfield hash 2|hmget hash f g|hexists hash f|dbsize|randomkey|getrange k 0 1|memory usage hash
+httl hash FIELDS 1 f|hpttl hash FIELDS 1 f|hexpiretime hash FIELDS 1 f|hpexpiretime hash FIELDS 1 f
 tget t|tls t|expiretime k|substr k 0 1|touch k list
 zrevrank zset a|zlexcount zset - +|pexpiretime k|zrevrangebyscore zset 9 0|zrevrangebylex zset + -
 getdump|zrangebyscore zset 0 9|hstrlen hash f|eval_ro return(redis.call('get','k')) 0

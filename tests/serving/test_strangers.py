@@ -1,6 +1,6 @@
 """Foreign traffic on the client port, and clients beyond the connection limit."""
 
-import resource
+from types import SimpleNamespace
 
 import pytest
 
@@ -28,7 +28,8 @@ def test_what_a_browser_sends_is_not_executed(tmp_path, lines: str) -> None:
 
 
 def test_clients_leave_files_to_the_node(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(resource, "getrlimit", lambda which: (FILES_KEPT + 2,) * 2)
+    limits = SimpleNamespace(RLIMIT_NOFILE=0, getrlimit=lambda which: (FILES_KEPT + 2,) * 2)
+    monkeypatch.setattr("pyraft_fast.settings.resource", limits)  # the port sees the real one
     with running(tmp_path) as node, node.client() as first, node.client() as second:
         assert first.ask("PING") == second.ask("PING") == "PONG"
         with node.client() as third:

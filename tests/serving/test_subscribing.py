@@ -31,6 +31,9 @@ LINES = [
 ]  # fmt: skip
 
 
+VARYING = re.compile(rb"^[:$]\d+|^\d+\.\d+\.\d+")
+
+
 class Ear(Client):
     """A client that returns all bytes received up to the reply to its own PING."""
 
@@ -67,9 +70,9 @@ def test_clients_are_told_what_redis_tells_them(
         for _ in range(400):
             who, line = dice.randrange(4), dice.choice(LINES)
             wanted, found = told(theirs, who, line), told(ours, who, line)
-            if line.startswith("HELLO"):  # its reply has the connection id
-                found = [[re.sub(rb":\d+", b":n", one) for one in lines] for lines in found]
-                wanted = [[re.sub(rb":\d+", b":n", one) for one in lines] for lines in wanted]
+            if line.startswith("HELLO"):  # its reply has the connection id and the version
+                found = [[VARYING.sub(b"n", one) for one in lines] for lines in found]
+                wanted = [[VARYING.sub(b"n", one) for one in lines] for lines in wanted]
             assert found == wanted, (who, line)
         clients.close()
         eventually(lambda: not node.store.channels.clients)
