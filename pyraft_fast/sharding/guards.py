@@ -121,7 +121,7 @@ def _dbsize(router: Router, run: Handler, node: Any, words: Words) -> Any:
         return count
     store: Store = node.store
     found = keys_in(dict.keys(store.data), hidden.flags)
-    return count - (sum(map(store.check_ttl, found)) if store.has_due else len(found))
+    return count - (sum(map(store.is_live, found)) if store.has_due else len(found))
 
 
 def _randomkey(router: Router, run: Handler, node: Any, words: Words) -> Any:

@@ -10,15 +10,16 @@ import pytest
 
 from pyraft_fast._digest import digest
 from pyraft_fast._entry import packb, unpackb
+from pyraft_fast.errors import RaftException
 from pyraft_fast.moving.pieces import lifetimes_of, pieces_of
 from pyraft_fast.moving.scratch import Scratch
 from pyraft_fast.rdb.files import Key, read_file, write_file
 from pyraft_fast.rdb.payload import restore_value
 from pyraft_fast.rdb.reader import Reader
 from pyraft_fast.worker.commands.dumping import rdb_entries
-from pyraft_fast.worker.data import store as stores
 from pyraft_fast.worker.data.agreement import LEVEL, Agreement
 from pyraft_fast.worker.data.keeping import writing
+from pyraft_fast.worker.spec import SPECS
 from pyraft_fast.worker.words import text
 from tests.worker.fake_node import START_MS, FakeNode, shown
 from tests.worker.test_events import Ear, Telling
@@ -51,6 +52,17 @@ def restarted(node: FakeNode) -> FakeNode:
     for item in node.store.dump_items():
         twin.store.load_item(*unpackb(packb(list(item))))
     return twin
+
+
+def run_behind(node: FakeNode, line: str, removals_max: int) -> Any:
+    """Run a command in an entry that has time to remove only a few expired fields."""
+    words = line.split()
+    node.store.begin_read(node.clock_ms)
+    node.store.remove_due(removals_max)
+    try:
+        return shown(SPECS[words[0]].function(node, words))
+    except RaftException as error:
+        return shown(error)
 
 
 def tick(node: FakeNode, ms: int) -> None:
@@ -93,8 +105,7 @@ def test_only_dates_follow_the_wall_clock(node: FakeNode) -> None:
     assert run(node, "hpttl h fields 2 brief dated") == [1000, -2]
 
 
-def test_writes_do_not_see_fields_that_await_their_removal(monkeypatch: Any) -> None:
-    monkeypatch.setattr(stores, "DUE_MAX", 0)
+def test_writes_do_not_see_fields_that_await_their_removal() -> None:
     answers = {
         "hset h f 2": 1, "hsetnx h f 2": 1, "hincrby h f 5": 5, "hdel h f": 0,
         "hgetdel h fields 1 f": [None], "hpersist h fields 1 f": [-2],
@@ -107,12 +118,11 @@ def test_writes_do_not_see_fields_that_await_their_removal(monkeypatch: Any) -> 
             run(node, filling)
         run(node, "rpush l h")
         node.clock_ms += 5
-        assert run(node, line + " alpha" * line.startswith("sort")) == answer, line
+        assert run_behind(node, line + " alpha" * line.startswith("sort"), 0) == answer, line
         assert run(node, "httl h fields 1 f")[0] < 0, line
 
 
-def test_an_entry_removes_the_same_few_fields_after_a_restart(monkeypatch: Any) -> None:
-    monkeypatch.setattr(stores, "DUE_MAX", 3)
+def test_an_entry_removes_the_same_few_fields_after_a_restart() -> None:
     dice, node = random.Random(1), upgraded(FakeNode())
     twin, removals = restarted(node), 0
     for turn in range(1500):
@@ -125,7 +135,7 @@ def test_an_entry_removes_the_same_few_fields_after_a_restart(monkeypatch: Any) 
             + [f"rename {key} {other}", f"hdel {key} {field}"]
         )
         node.clock_ms = twin.clock_ms = node.clock_ms + 10 * (dice.random() < 0.1)
-        assert run(node, line) == run(twin, line)
+        assert run_behind(node, line, 3) == run_behind(twin, line, 3)
         assert list(node.store.dump_items()) == list(twin.store.dump_items())
         removals += node.store.notes.is_behind
         twin = restarted(node) if turn % 7 == 0 else twin
@@ -245,8 +255,8 @@ def test_handler_sees_no_expired_field_that_its_entry_has_restored(node: FakeNod
         assert one.data["seen"] == ["dated", "lasting"]
 
 
-@pytest.mark.xfail(strict=True, reason="listings look only at the deadlines of keys")
 def test_listings_hide_a_hash_whose_fields_have_all_expired(node: FakeNode) -> None:
     run(node, "hdel h dated lasting")
     node.clock_ms += 1000
     assert (run(node, "exists h"), run(node, "keys *"), run(node, "dbsize")) == (0, [], 0)
+    assert run(node, "randomkey") is None

@@ -116,7 +116,7 @@ def do_randomkey(context: Context, words: Words) -> Any:
     store = context.store
     for _ in range(_TRIES if store.data else 0):
         key = pick_key(context, store.data)
-        if store.check_ttl(key):
+        if store.is_live(key):
             return key
     keys = store.live_keys()  # the database is empty, or nearly all keys have expired
     return keys[int(context.random.random() * len(keys))] if keys else None

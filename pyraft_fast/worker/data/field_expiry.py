@@ -92,6 +92,12 @@ class FieldExpiry:
         pairs = zip(value.timetables, self._clocks(), strict=True)
         return all(at <= now for timetable, now in pairs for at in reversed(timetable.values()))
 
+    def keys_over(self) -> set[Any]:
+        """The keys whose fields have all expired, but that the log has not removed yet."""
+        (times, dates), (now_ms, wall_ms) = self._timetables, self._clocks()
+        found = ((key, self._hash_at(key)) for key in times.due(now_ms) | dates.due(wall_ms))
+        return {key for key, value in found if value is not None and self.is_over(value)}
+
     def visible(self, value: ExpiringHash, fields: Iterable[Any] | None = None) -> dict[Any, Any]:
         """A dict without the expired fields, which has at least the others among `fields`."""
         due = self.due(value) if fields is None else {f for f in fields if self.is_due(value, f)}

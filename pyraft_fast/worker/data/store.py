@@ -439,12 +439,22 @@ class Store:
 
     def live_keys(self) -> list[Key]:
         """All keys that have not expired, oldest first."""
-        return (
-            [key for key in self.data if self.check_ttl(key)] if self.has_due else list(self.data)
-        )
+        if not self.has_due:
+            return list(self.data)
+        return [key for key in self.data if self.is_live(key)]
+
+    def is_live(self, key: Key) -> bool:
+        """Whether neither a key nor all of its fields have expired."""
+        if self.has_expiring_fields and self._is_over(dict.get(self.data, key)):
+            return False
+        return self.check_ttl(key)
 
     def live_count(self) -> int:
         """The number of keys that have not expired."""
+        over = self.fields.keys_over() if self.has_expiring_fields else ()
+        return self._count_by_deadlines() - sum(map(self.check_ttl, over))
+
+    def _count_by_deadlines(self) -> int:
         data, now_ms, wall_ms = self.data, self.now_ms, self.wall_ms
         if not self._has_item(now_ms, wall_ms):
             return len(data)
