@@ -1,4 +1,4 @@
-"""Below level 4, scripts see what they saw before it. The numbers are from d5056823."""
+"""Below level 4, scripts see what they saw before it."""
 
 from __future__ import annotations
 
@@ -22,6 +22,17 @@ def test_acl_check_does_not_know_newer_commands() -> None:
     call = "eval", "return redis.acl_check_cmd('delifeq', 'k', 'v')", "0"
     assert "Invalid command" in shown(at_level(3).ask(*call))
     assert at_level(4).ask(*call) == 1
+
+
+def test_ifeq_needs_no_permission_to_read_while_it_is_a_syntax_error() -> None:
+    call = "raft.as", "u", "eval", "return redis.call('set', 'k', 'v', 'ifeq', 'x')", "0"
+    errors = {}
+    for level in (3, 4):
+        node = at_level(level)
+        node.ask("acl", "setuser", "u", "on", "+@all", "%W~*")
+        errors[level] = shown(node.ask(*call))
+    assert "syntax error" in errors[3]
+    assert "can't access" in errors[4]
 
 
 def test_command_of_level_3_is_known_at_level_2() -> None:

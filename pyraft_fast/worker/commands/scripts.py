@@ -101,9 +101,12 @@ class ScriptRun(Journal):
             if self._is_too_new(words[0]):
                 raise CommandError(UNKNOWN)
             raise self._gate.admit(self._caller, None, words)
-        if row.is_rank and len(words) > 3 and not self._store.allows(NEWER_LEVEL):
-            raise self._caller.malformed(row.signature, words)  # before permissions and prices
-        verdict = self._gate.admit(self._caller, row.signature, words)
+        checked = words
+        if row.has_newer_options and len(words) > 3 and not self._store.allows(NEWER_LEVEL):
+            if row.name != "set":
+                raise self._caller.malformed(row.signature, words)  # before permissions and prices
+            checked = [*words[:3], *(word for word in words[3:] if option(word) == "GET")]
+        verdict = self._gate.admit(self._caller, row.signature, checked)
         if verdict is not None:
             raise verdict
         if row.pages and self._may_write and not self.is_metered:
@@ -237,7 +240,8 @@ class ScriptRow:
         self.price = each_argument(spec.argument_steps) if spec.argument_steps else spec.price
         self.pads, self.pages = spec.pads, spec.pages
         self.selects = spec.name == "select"
-        self.is_rank = spec.name in ("zrank", "zrevrank")  # WITHSCORE came with level 4
+        # Below level 4, WITHSCORE and IFEQ must fail with the errors that older nodes give.
+        self.has_newer_options = spec.name in ("zrank", "zrevrank", "set")
         self.is_outcome = self.selects or spec.logged  # it decides what the script changes
 
 
