@@ -36,6 +36,7 @@ REPLACED: Final = (  # tests that lower limits or replace parts
     "tests/scenarios/test_laggards.py::test_a_dead_node_catches_up_from_the_tail",
     "tests/scenarios/test_laggards.py::test_the_leader_keeps_more_than_the_tail_for_a_paused_node",
     "tests/worker/test_commands.py::test_values_past_the_bulk_limit_are_refused",
+    "tests/worker/test_older_levels.py::test_script_ends_at_the_same_step",
     "tests/worker/test_patterns.py::test_a_search_that_would_not_end_is_ended",
     "tests/worker/test_script_limits.py",
     "tests/worker/test_scripts.py::test_a_script_that_does_not_end_is_ended",
