@@ -174,10 +174,10 @@ def test_the_caller_gets_a_copy(bench: Bench) -> None:
 def test_a_read_that_calls_its_node_is_treated_as_a_handler(bench: Bench) -> None:
     engine = bench.node.engine
     bench.body = lambda: engine.submit(["get", "k"]).get(0)
-    assert bench.read_directly().get(0) == "1"
+    assert bench.read().get(60) == "1"
     bench.body = lambda: engine.submit(["set", "k", "2"]).get(None)
     with pytest.raises(CommandError, match="a handler cannot send 'set'"):
-        bench.read_directly().get(0)
+        bench.read().get(60)
 
 
 @pytest.mark.parametrize("kind", [KeyboardInterrupt, SystemExit])
