@@ -20,6 +20,7 @@ from pyraft_fast.sharding.trust import Proof
 from pyraft_fast.sharding.views import View
 from pyraft_fast.worker.admin.cluster import replicas_in
 from pyraft_fast.worker.commands.functions import do_function
+from pyraft_fast.worker.data.store import Context
 from pyraft_fast.worker.spec import Commands
 from pyraft_fast.worker.words import (
     Handler,
@@ -103,7 +104,7 @@ class GroupCommands:
         request = Request(self._replica, agent.links, agent.gossip, words[2])
         return self._replica.spawn(request.answer(words[3], words[4], raw(words[5])))
 
-    def _function(self, node: Any, words: Words) -> Any:
+    def _function(self, node: Context, words: Words) -> Any:
         if option(words[1]) in ("DELETE", "FLUSH", "LOAD", "RESTORE"):
             return self._agent.change([FUNCTION, *words[1:]])
         return self._read(lambda: do_function(node, words))
@@ -121,7 +122,7 @@ class GroupCommands:
 
         return self._replica.answer(confirm)
 
-    def _cluster(self, node: Any, words: Words) -> Any:
+    def _cluster(self, node: Context, words: Words) -> Any:
         name = option(words[1])
         if name not in VIEWS and name not in self._subcommands:
             raise subcommand_error("cluster", words[1])

@@ -13,6 +13,7 @@ from pyraft_fast.sharding.router import Router
 from pyraft_fast.sharding.shared import Shared
 from pyraft_fast.sharding.slots import ALL, Slots
 from pyraft_fast.sharding.state import FIRST, LEVEL, Claim, Directory, Listing, Number, State
+from pyraft_fast.worker.data.store import Context
 from pyraft_fast.worker.words import Words
 
 BEGIN, END, PUBLISH = "begin", "end", "publish"
@@ -20,7 +21,7 @@ END_LEVEL: Final = 4  # the first agreement level with a way back
 SENDERS_MAX: Final = 4096  # nodes whose last batch of messages is remembered
 
 
-def apply_entry(router: Router, node: Any, words: Words) -> Any:
+def apply_entry(router: Router, node: Context, words: Words) -> Any:
     """The handler of all entries about groups."""
     _, verb, arguments = words
     if node.store.level < LEVEL:
@@ -77,7 +78,7 @@ def _publish(router: Router, sender: str, serial: int, messages: bytes) -> None:
 class Entries(Moves):
     """The entries of one group. Only group 0 has those that raise the directory's version."""
 
-    def __init__(self, node: Any, state: State) -> None:
+    def __init__(self, node: Context, state: State) -> None:
         super().__init__(node.store, state)
         self._node = node
 

@@ -15,7 +15,7 @@ from pyraft_fast.sharding.shared import CHANGES, FUNCTION
 from pyraft_fast.sharding.state import ENTRY
 from pyraft_fast.worker.commands.once import CARRIED
 from pyraft_fast.worker.commands.once import NAME as ONCE
-from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.data.store import Context, Store
 from pyraft_fast.worker.data.watches import WATCH
 from pyraft_fast.worker.spec import CommandSpec, Source, not_in_groups
 from pyraft_fast.worker.words import Handler, Words
@@ -33,17 +33,17 @@ def guarded(router: Router, spec: CommandSpec, run: Handler, writes: bool) -> Ha
     if spec.keyspace in _BY_KEYSPACE:
         return partial(_BY_KEYSPACE[spec.keyspace], router, run)
 
-    def checked(node: Any, words: Words) -> Any:
+    def checked(context: Context, words: Words) -> Any:
         error = keys.unsupported(spec, words)
         if error is not None:
             raise error
         router.check(router.slot(name, words))
-        return router.run_write(name, run, node, words) if writes else run(node, words)
+        return router.run_write(name, run, context, words) if writes else run(context, words)
 
-    def once(node: Any, words: Words) -> Any:
+    def once(context: Context, words: Words) -> Any:
         carried = words[CARRIED:]
         inner = router.route(str(carried[0]).lower()) if carried else None
-        return (run if inner is not None and inner.is_served(carried) else checked)(node, words)
+        return (run if inner is not None and inner.is_served(carried) else checked)(context, words)
 
     route = router.route(name)
     if route is None:
@@ -73,32 +73,32 @@ def bypasses_slots(spec: CommandSpec) -> bool:
     return spec.source is Source.HANDLER or bool(spec.alias_of)
 
 
-def _refuse_handler(node: Any, words: Words) -> None:
+def _refuse_handler(context: Context, words: Words) -> None:
     raise CommandError(
         f"handler '{words[0]}' cannot run in a cluster of several groups, because its keys are "
         "not known; use a typed machine or a script"
     )
 
 
-def _refuse_unshared(node: Any, words: Words) -> None:
+def _refuse_unshared(context: Context, words: Words) -> None:
     raise TryAgain("the cluster has just been divided into groups; send the command again")
 
 
-def _watch(router: Router, run: Handler, node: Any, words: Words) -> Any:
+def _watch(router: Router, run: Handler, context: Context, words: Words) -> Any:
     for key in words[2]:
         router.check(slot_of(key))
-    return run(node, words)
+    return run(context, words)
 
 
-def _evict(router: Router, run: Handler, node: Any, words: Words) -> Any:
+def _evict(router: Router, run: Handler, context: Context, words: Words) -> Any:
     words = [*words[:2], *filter(router.serves, words[2:])]
-    return router.run_write("raft.evict", run, node, words)
+    return router.run_write("raft.evict", run, context, words)
 
 
-def _flush(router: Router, run: Handler, node: Any, words: Words) -> Any:
+def _flush(router: Router, run: Handler, context: Context, words: Words) -> Any:
     Moves(router.store, router.joined).interrupt()
     router.save(router.joined)
-    return run(node, words)
+    return run(context, words)
 
 
 def _visible(router: Router, found: list[Any]) -> list[Any]:
@@ -106,30 +106,30 @@ def _visible(router: Router, found: list[Any]) -> list[Any]:
     return keys_in(found, state.owned.flags) if state.hidden else found
 
 
-def _keys(router: Router, run: Handler, node: Any, words: Words) -> Any:
-    return _visible(router, run(node, words))
+def _keys(router: Router, run: Handler, context: Context, words: Words) -> Any:
+    return _visible(router, run(context, words))
 
 
-def _scan(router: Router, run: Handler, node: Any, words: Words) -> Any:
-    cursor, found = run(node, words)
+def _scan(router: Router, run: Handler, context: Context, words: Words) -> Any:
+    cursor, found = run(context, words)
     return [cursor, _visible(router, found)]
 
 
-def _dbsize(router: Router, run: Handler, node: Any, words: Words) -> Any:
-    count, hidden = run(node, words), router.joined.hidden
+def _dbsize(router: Router, run: Handler, context: Context, words: Words) -> Any:
+    count, hidden = run(context, words), router.joined.hidden
     if not hidden:
         return count
-    store: Store = node.store
+    store: Store = context.store
     found = keys_in(dict.keys(store.data), hidden.flags)
     return count - (sum(map(store.is_live, found)) if store.has_due else len(found))
 
 
-def _randomkey(router: Router, run: Handler, node: Any, words: Words) -> Any:
+def _randomkey(router: Router, run: Handler, context: Context, words: Words) -> Any:
     for _ in range(100):
-        key = run(node, words)
+        key = run(context, words)
         if key is None or _visible(router, [key]):
             return key
-    return next(iter(_visible(router, node.store.live_keys())), None)
+    return next(iter(_visible(router, context.store.live_keys())), None)
 
 
 _BY_KEYSPACE: Final = {

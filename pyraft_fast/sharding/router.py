@@ -20,7 +20,7 @@ from pyraft_fast.sharding.state import ENTRY, FIRST, FROZEN, KEY, STORE, State
 from pyraft_fast.sharding.topology import Topology
 from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.data.agreement import unpinned
-from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.data.store import Context, Store
 from pyraft_fast.worker.gate import WAIT, Caller, Signature
 from pyraft_fast.worker.spec import SPECS
 from pyraft_fast.worker.words import Handler, Words
@@ -257,7 +257,7 @@ class Router:
         """Whether commands on this key may run here now."""
         return self.table[slot_of(key)] <= LEAVING
 
-    def run_write(self, name: str, run: Handler, node: Any, words: Words) -> Any:
+    def run_write(self, name: str, run: Handler, node: Context, words: Words) -> Any:
         """Run a write, and record what it did if this node is copying its keys."""
         touched = self.touched
         if touched is None:
@@ -281,7 +281,7 @@ class Router:
         touched.record(node.store, name, given, keys, result)
         return result
 
-    def run_script(self, name: str, run: Handler, node: Any, words: Words) -> Any:
+    def run_script(self, name: str, run: Handler, node: Context, words: Words) -> Any:
         """Run a script's command, and keep its calls in the slot of its keys."""
         slot = self.slot(name, words)
         self.check(slot)

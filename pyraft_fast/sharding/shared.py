@@ -19,7 +19,7 @@ from pyraft_fast.sharding.state import ENTRY, Directory
 from pyraft_fast.worker.acl import users
 from pyraft_fast.worker.admin import shared_settings
 from pyraft_fast.worker.commands.functions import do_function
-from pyraft_fast.worker.data.store import Store
+from pyraft_fast.worker.data.store import Context, Store
 from pyraft_fast.worker.lua.engine import NEWER_LEVEL
 from pyraft_fast.worker.words import Words, option, raw, text
 
@@ -40,7 +40,7 @@ def content_of(store: Store) -> bytes:
     return packb([*tables, store.libraries.dump()])
 
 
-def adopt(node: Any, content: bytes) -> None:
+def adopt(node: Context, content: bytes) -> None:
     """Replace the users, settings and functions."""
     store: Store = node.store
     *tables, libraries = unpackb(content)
@@ -71,7 +71,7 @@ def close(store: Store) -> None:
         store.databases.users.change(users.DEFAULT, ["resetpass"])
 
 
-def change(node: Any, words: Words) -> Any:
+def change(node: Context, words: Words) -> Any:
     """Apply one of `CHANGES`. True stands for OK."""
     if words[0] not in CHANGES:
         raise CommandError("this is not a change to shared state")
@@ -79,7 +79,7 @@ def change(node: Any, words: Words) -> Any:
     return True if isinstance(result, Status) else result
 
 
-def _change_functions(node: Any, words: Words) -> Any:
+def _change_functions(node: Context, words: Words) -> Any:
     """Cluster clients send FUNCTION to every group, so repeating a change is not an error."""
     known, verb = node.store.libraries.known, option(words[1])
     names = {library.code: name for name, library in known.items()}

@@ -24,7 +24,7 @@ from weakref import WeakKeyDictionary
 from pyraft_fast import _digest
 from pyraft_fast.errors import CommandError
 from pyraft_fast.worker.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
-from pyraft_fast.worker.words import Handler, Words, arity_error, subcommand_error
+from pyraft_fast.worker.words import Handler, Words, arity_error, option, subcommand_error
 
 WRITE: Final = "write"  # goes through the log
 READ: Final = "read"  # runs on current data
@@ -229,7 +229,7 @@ class CommandSpec:
         """The spec of a call's subcommand. A missing or unknown one counts as its parent."""
         if not self.subcommands or len(words) < 2:
             return self
-        return self.subcommands.get(str(words[1]).lower(), self)
+        return self.subcommands.get(option(words[1]).lower(), self)
 
     def subcommand_in(self, words: Words) -> CommandSpec:
         """Like `chosen_by`, but raises CommandError for a wrong name or number of words."""

@@ -205,9 +205,6 @@ ONLY_HERE |= {"cluster|cancelslotmigrations", "cluster|getslotmigrations", "clus
 
 
 def test_every_subcommand_has_categories(their: Any) -> None:
-    from pyraft_fast.worker.commands import functions
-
-    assert {name.lower() for name in functions.ARITY} == set(SPECS["function"].subcommands)
     with_others = {name.partition("|")[0] for name in answer(their, "acl", "cat", "slow")
                    if "|" in name}  # fmt: skip
     assert all(SPECS[name].subcommands for name in with_others & SPECS.keys())

@@ -23,6 +23,7 @@ from pyraft_fast.serving.replica.rows import nowhere
 from pyraft_fast.serving.replica.shard import Shard
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
 from pyraft_fast.worker.data.databases import database_at
+from pyraft_fast.worker.data.store import Context
 from pyraft_fast.worker.data.watches import EXEC, LEVEL, UNWATCH, WATCH, Watch, Watched, cost_of
 
 if TYPE_CHECKING:
@@ -122,7 +123,7 @@ class Watching:
         applier = self._shard.applier
         return applier.applying and not applier.position & RIDING
 
-    def _execute(self, node: Any, words: Words) -> Any:
+    def _execute(self, node: Context, words: Words) -> Any:
         """Apply a watched EXEC. Returns nil if the watch is broken."""
         _, name, writes, *databases = words
         watch, (slot, is_watched) = Watch(*name[:3]), name[3:] or (None, True)

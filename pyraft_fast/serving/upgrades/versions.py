@@ -61,6 +61,7 @@ from pyraft_fast.worker.data.agreement import (
 )
 from pyraft_fast.worker.data.databases import COUNT, COUNT_FIRST, do_count
 from pyraft_fast.worker.data.databases import LEVEL as DATABASES_LEVEL
+from pyraft_fast.worker.data.store import Context
 from pyraft_fast.worker.data.watches import EXEC, UNWATCH, WATCH, do_exec, do_unwatch, do_watch
 from pyraft_fast.worker.spec import CONNECTION, SPECS, Source, declared, level_of, mark
 from pyraft_fast.worker.upgrading import MIGRATE, MachineVersions, Note, early_pin
@@ -118,7 +119,7 @@ def needs_upgrade(name: str, older: list[str], unheard: list[str]) -> TryAgain:
     )
 
 
-def do_agree(node: Any, words: list[Any]) -> bool:
+def do_agree(node: Context, words: list[Any]) -> bool:
     """Apply `AGREE index agreement`, if the current agreement is still that of entry `index`."""
     store = node.store
     if store.agreement.index != words[1]:

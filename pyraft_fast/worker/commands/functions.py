@@ -23,13 +23,11 @@ from pyraft_fast.worker.spec import Commands, sub
 from pyraft_fast.worker.types import RedisSet
 from pyraft_fast.worker.words import (
     Words,
-    arity_error,
     cited,
     glob,
     integer,
     option,
     raw,
-    subcommand_error,
     text,
 )
 
@@ -56,11 +54,6 @@ RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]
     that exists, and REPLACE overwrites libraries with the same name.
 HELP
     Prints this help."""
-# Fewest and most words of each subcommand
-ARITY: Final = {
-    "LOAD": (3, 4), "DELETE": (3, 3), "FLUSH": (2, 3), "LIST": (2, 5), "STATS": (2, 2),
-    "DUMP": (2, 2), "RESTORE": (3, 4), "KILL": (2, 2), "HELP": (2, 2),
-}  # fmt: skip
 
 
 def _read_code(context: Context, code: str) -> Library:
@@ -122,14 +115,8 @@ def _functions_of(context: Context, code: str) -> tuple[Function, ...]:
 
 def _looks(context: Context, words: Words) -> Any:
     """Answer the read-only subcommands. Return NotImplemented for the others."""
-    name, count = option(words[1]), len(words)
-    if name not in ARITY:
-        raise subcommand_error("function", words[1])
-    least, most = ARITY[name]
-    if count < least:
-        raise arity_error(f"function|{name.lower()}")
-    if count > most and name not in ("LOAD", "LIST"):
-        raise arity_error(f"function|{name.lower()}")
+    COMMANDS["function"].subcommand_in(words)
+    name = option(words[1])
     libraries: Libraries = context.store.libraries
     if name == "LIST":
         return _list(libraries, words)
@@ -179,8 +166,8 @@ def _shown(library: Library, has_code: bool) -> Map:
 SUBCOMMANDS: Final = (
     sub("LOAD [REPLACE] code", "Loads a library.", acl="scripting write"),
     sub("DELETE library", "Deletes a library.", acl="scripting write"),
-    sub("FLUSH [ASYNC|SYNC]", "Deletes all libraries.", acl="scripting write"),
-    sub("RESTORE payload [FLUSH|APPEND|REPLACE]", "Loads a dump.", acl="scripting write"),
+    sub("FLUSH [ASYNC|SYNC]", "Deletes all libraries.", acl="scripting write", most=2),
+    sub("RESTORE payload [FLUSH|APPEND|REPLACE]", "Loads a dump.", acl="scripting write", most=3),
     sub("LIST [LIBRARYNAME pattern] [WITHCODE]", "Describes libraries."),
     sub("STATS", "Counts libraries and functions."),
     sub("DUMP", "Returns all libraries as a payload."),

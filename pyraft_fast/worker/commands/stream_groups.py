@@ -22,12 +22,10 @@ from pyraft_fast.worker.types.streams import UNKNOWN, Consumer, Group
 from pyraft_fast.worker.words import (
     INT64_MAX,
     Words,
-    arity_error,
     byte_text,
     cited,
     integer,
     option,
-    subcommand_error,
     syntax_error,
 )
 
@@ -170,24 +168,17 @@ def _delete_consumer(store: Store, words: Words) -> Any:
     return group.remove(consumer)
 
 
-_XGROUP: Final[dict[str, tuple[Any, int, int]]] = {  # handler, minimum and maximum word count
-    "CREATE": (_create, 5, sys.maxsize),
-    "SETID": (_set_id, 5, sys.maxsize),
-    "DESTROY": (_destroy, 4, 4),
-    "CREATECONSUMER": (_create_consumer, 5, 5),
-    "DELCONSUMER": (_delete_consumer, 5, 5),
-    "HELP": (lambda store, words: [Status(line) for line in _HELP], 2, 2),
-}
-
-
 XGROUP: Final = (
-    sub("CREATE key group id [MKSTREAM] [ENTRIESREAD count]", "Creates a group.",
+    sub("CREATE key group id [MKSTREAM] [ENTRIESREAD count]", "Creates a group.", _create,
         key_flags="RW insert"),
-    sub("CREATECONSUMER key group consumer", "Creates a consumer.", key_flags="RW insert"),
-    sub("DELCONSUMER key group consumer", "Deletes a consumer.", key_flags="RW delete"),
-    sub("DESTROY key group", "Deletes a group.", key_flags="RW delete"),
-    sub("SETID key group id [ENTRIESREAD count]", "Sets a group's last id."),
-    sub("HELP", "Lists the subcommands.", acl="stream"),
+    sub("CREATECONSUMER key group consumer", "Creates a consumer.", _create_consumer,
+        key_flags="RW insert"),
+    sub("DELCONSUMER key group consumer", "Deletes a consumer.", _delete_consumer,
+        key_flags="RW delete"),
+    sub("DESTROY key group", "Deletes a group.", _destroy, key_flags="RW delete"),
+    sub("SETID key group id [ENTRIESREAD count]", "Sets a group's last id.", _set_id),
+    sub("HELP", "Lists the subcommands.", lambda store, words: [Status(line) for line in _HELP],
+        acl="stream"),
 )  # fmt: skip
 
 
@@ -197,13 +188,7 @@ XGROUP: Final = (
     acl="", repeatable=True, events=events.changed_group, subcommands=XGROUP,
 )  # fmt: skip
 def do_xgroup(context: Context, words: Words) -> Any:
-    name = option(words[1])
-    if name not in _XGROUP:
-        raise subcommand_error("xgroup", words[1])
-    function, least, most = _XGROUP[name]
-    if not least <= len(words) <= most:
-        raise arity_error(f"xgroup|{name.lower()}")
-    return function(context.store, words)
+    return COMMANDS["xgroup"].subcommand_in(words).function(context.store, words)
 
 
 # Pending entries

@@ -20,7 +20,6 @@ from pyraft_fast.worker.types import Stream
 from pyraft_fast.worker.types.streams import UNKNOWN, Consumer, Group
 from pyraft_fast.worker.words import (
     Words,
-    arity_error,
     byte_text,
     integer,
     option,
@@ -149,17 +148,10 @@ def _of_consumers(store: Store, value: Stream, words: Words) -> list[Map]:
     ]
 
 
-_XINFO: Final[dict[str, tuple[Any, int, int]]] = {  # handler, minimum and maximum word count
-    "STREAM": (_of_stream, 3, sys.maxsize),
-    "GROUPS": (_of_groups, 3, 3),
-    "CONSUMERS": (_of_consumers, 4, 4),
-}
-
-
 SUBCOMMANDS: Final = (
-    sub("STREAM key [FULL] [COUNT count]", "Describes a stream."),
-    sub("GROUPS key", "Describes the groups of a stream."),
-    sub("CONSUMERS key group", "Describes the consumers of a group."),
+    sub("STREAM key [FULL] [COUNT count]", "Describes a stream.", _of_stream),
+    sub("GROUPS key", "Describes the groups of a stream.", _of_groups),
+    sub("CONSUMERS key group", "Describes the consumers of a group.", _of_consumers),
     sub("HELP", "Lists the subcommands.", acl="stream"),
 )  # fmt: skip
 
@@ -169,14 +161,11 @@ SUBCOMMANDS: Final = (
     "Describes a stream, its groups, or their consumers.", acl="", subcommands=SUBCOMMANDS,
 )  # fmt: skip
 def do_xinfo(context: Context, words: Words) -> Any:
-    name = option(words[1])
-    if name == "HELP" and len(words) == 2:
+    if option(words[1]) == "HELP":
+        if len(words) > 2:
+            raise subcommand_error("xinfo", words[1])
         return [Status(line) for line in _HELP]
-    if name not in _XINFO:
-        raise subcommand_error("xinfo", words[1])
-    function, least, most = _XINFO[name]
-    if not least <= len(words) <= most:
-        raise arity_error(f"xinfo|{name.lower()}")
+    function = COMMANDS["xinfo"].subcommand_in(words).function
     value = stream(context.store.find(words[2]))
     if value is None:
         raise CommandError("no such key")
