@@ -50,12 +50,13 @@ def eventually(
     seconds: float = WAIT_SECONDS,
     what: str | Callable[[], str] = "",
     poll_seconds: float = POLL_SECONDS,
+    ignoring: tuple[type[Exception], ...] = (),
 ) -> T:
     """Poll until `condition` returns a true value, and return that value.
 
-    A node that is not up, or has no leader yet, counts as false. Any other error fails the test at
-    once. `what` describes the condition in the failure message. If it is a function, it is called
-    when the wait times out.
+    A node that is not up, or has no leader yet, counts as false, and so do the errors in
+    `ignoring`. Any other error fails the test at once. `what` describes the condition in the
+    failure message. If it is a function, it is called when the wait times out.
     """
     deadline = time.monotonic() + seconds
     last: object = None
@@ -66,7 +67,7 @@ def eventually(
                 return value
             last = value
         except (redis.RedisError, OSError, EOFError) as error:
-            if not is_passing(error):
+            if not (is_passing(error) or isinstance(error, ignoring)):
                 raise
             last = error
         if time.monotonic() > deadline:

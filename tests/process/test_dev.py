@@ -70,11 +70,9 @@ class Dev:
 
     def __init__(self, folder: Path, *words: str, program: str = PROGRAM) -> None:
         first = spare_port()
-        while not all(map(_is_free, range(first + PORT_STEP, first + 3 * PORT_STEP, PORT_STEP))):
+        while not all(map(_take, range(first + PORT_STEP, first + 3 * PORT_STEP, PORT_STEP))):
             first = spare_port()
         self.ports = [first + PORT_STEP * number for number in range(3)]
-        for port in self.ports[1:]:
-            claim(port)
         (folder / "orders.py").write_text(program)
         self._log = folder / "output"
         with self._log.open("wb") as log:
@@ -109,8 +107,15 @@ class Dev:
         return eventually(look, what=self.text)
 
 
-def _is_free(port: int) -> bool:
-    return port + 1 in ports() and bool(free_port(port) and free_port(port + 1))
+def _take(port: int) -> bool:
+    """Claim a port and the next one, if they are free."""
+    if port + 1 not in ports() or not (free_port(port) and free_port(port + 1)):
+        return False
+    try:
+        claim(port)
+    except OSError:  # another test run has it
+        return False
+    return True
 
 
 @pytest.mark.smoke

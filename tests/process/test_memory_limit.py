@@ -15,6 +15,7 @@ from pyraft_fast.limits import MIB
 from tests.process.cluster import PATIENT, Cluster, Node, cluster, eventually
 from tests.process.released import released
 
+FULL = (redis.OutOfMemoryError,)  # until a node has measured its memory again
 VALUE = "v" * 1000
 ROOM = 24 * MIB  # for data, on top of what an empty node uses
 
@@ -123,11 +124,11 @@ def test_a_limit_below_what_is_used(three: Cluster) -> None:
                 one.set("k", VALUE)
             assert one.get("kept") == "1"
         client.flushall()
-        eventually(lambda: other.set("k", VALUE))
-        eventually(lambda: client.mset({f"{at}": VALUE for at in range(10_000)}))
+        eventually(lambda: other.set("k", VALUE), ignoring=FULL)
+        eventually(lambda: client.mset({f"{at}": VALUE for at in range(10_000)}), ignoring=FULL)
         limit(three, -5 * MIB, "allkeys-lfu")
         eventually(lambda: 1000 < client.dbsize() < 9000)
-        eventually(lambda: client.set("k", VALUE))
+        eventually(lambda: client.set("k", VALUE), ignoring=FULL)
         eventually(equal(three))
 
 

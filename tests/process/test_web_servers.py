@@ -43,7 +43,7 @@ def family_of(pid: int) -> list[int]:
 
 def has_crashed(output: str) -> bool:
     """Whether there is a traceback other than that of a command's first exception."""
-    return bool(re.search(r"(?<!' failed\n)Traceback", output))
+    return "Traceback" in re.sub(r"' failed\n *Traceback", "", output)
 
 
 class WebServer:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
+
 import pytest
 
+from tests.simulator.bugs import named
 from tests.simulator.cluster import Client, Cluster, Node
 
 COUNT = "redis.call('publish', 'numbers', redis.call('incr', 'n'))"
@@ -40,6 +43,22 @@ def test_a_failover_loses_no_message_and_keeps_the_order(cluster: Cluster) -> No
     assert [texts(client) for client in listeners] == [numbers, numbers]
     assert texts(doomed) == numbers[: len(doomed.messages)] != numbers
     assert cluster.client().call("get", "n") == "100"
+
+
+@pytest.mark.parametrize("has_bug", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_a_node_without_a_leader_delivers_what_it_still_applies(has_bug: bool) -> None:
+    bug = named("messages-need-a-leader").apply() if has_bug else nullcontext()
+    with bug, Cluster() as cluster:
+        leader, node = cluster.leader(), cluster.follower()
+        listener = subscriber(cluster, node, "subscribe", "news")
+        cluster.pause(node, which="serving")
+        cluster.client(leader).call("publish", "news", "late")
+        cluster.run(0.1)
+        cluster.cut(node)
+        cluster.run(2)
+        cluster.resume(node)
+        cluster.run(0.1)
+        assert texts(listener) == ([] if has_bug else ["late"])
 
 
 def test_publish_counts_the_subscribers_of_its_own_node(cluster: Cluster) -> None:

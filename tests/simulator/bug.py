@@ -7,6 +7,9 @@ from dataclasses import dataclass
 
 from tests.simulator.edits import Edit, made
 
+# For an edit's new text: the service of the node whose code is running.
+SERVICE = '__import__("asyncio").get_running_loop().process.machine.service'
+
 
 @dataclass(frozen=True)
 class Bug:
@@ -20,6 +23,7 @@ class Bug:
     text: str
     edits: tuple[Edit, ...]
     seeds: int = 0
+    kinds: tuple[str, ...] | None = None  # clients that every run must have
 
     @property
     def where(self) -> str:
@@ -31,6 +35,12 @@ class Bug:
         return made(*self.edits)
 
 
-def bug(name: str, text: str, *edits: tuple[str, str, str], seeds: int = 0) -> Bug:
+def bug(
+    name: str,
+    text: str,
+    *edits: tuple[str, str, str],
+    seeds: int = 0,
+    kinds: tuple[str, ...] | None = None,
+) -> Bug:
     """Build a bug from edits given as (function, old text, new text)."""
-    return Bug(name, text, tuple(Edit(*edit) for edit in edits), seeds)
+    return Bug(name, text, tuple(Edit(*edit) for edit in edits), seeds, kinds)

@@ -22,7 +22,7 @@ from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 from typing import Final, NamedTuple
 
-from tests.simulator import Violation, simulate
+from tests.simulator import Options, Violation, simulate
 from tests.simulator.bug import Bug
 from tests.simulator.bugs_core import CORE
 from tests.simulator.bugs_serving import SERVING
@@ -61,18 +61,18 @@ def hunt(name: str, seeds_max: int, first: int = 1) -> Hunt:
     bug, crash = named(name), ""
     for seed in range(first, first + seeds_max):
         with bug.apply():
-            text = _seen(seed)
-        if text and not _seen(seed):  # a seed that also fails without the bug proves nothing
+            text = _seen(seed, bug)
+        if text and not _seen(seed, bug):  # a seed that also fails without the bug proves nothing
             if SHOWN in text or not HARNESS.search(text):
                 return Hunt(name, seed - first + 1, text, time.monotonic() - begin)
             crash = text
     return Hunt(name, 0, f"not seen; {crash}", time.monotonic() - begin)
 
 
-def _seen(seed: int) -> str:
+def _seen(seed: int, bug: Bug) -> str:
     """Return the violation that `seed` finds as one line, or "" if it passes."""
     try:
-        simulate(seed)
+        simulate(seed, Options(kinds=bug.kinds))
     except Violation as violation:
         return " ".join(violation.text.split())
     return ""

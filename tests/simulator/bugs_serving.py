@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from tests.simulator.bug import Bug, bug
+from tests.simulator.bug import SERVICE, Bug, bug
 
 _APPLIER: Final = "serving.replica.apply:Applier."
 _PROPOSER: Final = "serving.replica.propose:Proposer."
 _GATE: Final = "serving.replica.reads:ReadQueue."
 _JUDGE: Final = "serving.replica.sessions:Sessions.judge"
-_CLOCK: Final = '__import__("pyraft_fast.serving.replica.shard", fromlist=["time"]).time'
 _OWN: Final = (
     f"{_APPLIER}_own",
     "head.start == self._proposer.start",
@@ -215,7 +214,7 @@ ANSWERS: Final[list[Bug]] = [
         (
             "worker.data.store:Store.begin",
             "self.now_ms = self.entry_ms = time_ms\n",
-            f"self.now_ms = self.entry_ms = time_ms = {_CLOCK}.time_ns() // 1_000_000\n",
+            f"self.now_ms = self.entry_ms = time_ms = {SERVICE}.system.wall_ms()\n",
         ),
         seeds=10,
     ),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from tests.simulator.bug import Bug, bug
+from tests.simulator.bug import SERVICE, Bug, bug
 
 _WAITS: Final = "serving.clients.waiting:Waits."
 
@@ -42,9 +42,8 @@ MESSAGES: Final[list[Bug]] = [
         (
             "worker.commands.publishing:do_publish",
             "= context.store.channels.publish(",
-            "= context.service.shard.role.serving and context.store.channels.publish(",
-        ),
-        seeds=40,
+            f"= {SERVICE}.shard.role.serving and context.store.channels.publish(",
+        ),  # tests/scenarios/test_subscribing.py catches it
     ),
     bug(
         "passed-by-in-silence",
@@ -90,6 +89,7 @@ TRANSACTIONS: Final[list[Bug]] = [
         "a change in place does not break a watch",
         ("worker.data.watches:Watches.is_whole", "self._compare(key)", "pass"),
         seeds=40,
+        kinds=("transactions",),
     ),
 ]
 

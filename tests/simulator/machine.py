@@ -7,6 +7,7 @@ simulates the operating system's part: processes, pipes and bells.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Sequence
 from random import Random
 from threading import RLock
@@ -22,6 +23,7 @@ from pyraft_fast.serving.process import service as service_module
 from pyraft_fast.settings import Settings
 from pyraft_fast.storage import snapshot as snapshot_module
 from pyraft_fast.worker.data.store import Store
+from tests import SHIPPED_SIZES
 from tests.simulator.disk import FakeDisk, Trap
 from tests.simulator.loop import Process
 from tests.simulator.programs import worker_of
@@ -41,7 +43,10 @@ class SimHost:
         self.machine = machine
         self.nid = machine.nid
         self.store = Store()
-        self.store.data.pack(1)  # pack nearly all collections
+        # Pack nearly all collections. When that happens depends on how long local variables live,
+        # so runs that compare compiled modules with their sources do without.
+        if not os.environ.get(SHIPPED_SIZES):
+            self.store.data.pack(1)
         self.data_lock = RLock()
         self.worker_map = {0: worker_of(machine.program)}
         self.service: Any = None

@@ -7,20 +7,13 @@ from __future__ import annotations
 
 import pytest
 
-from tests.samples import sample
 from tests.simulator.bug import Bug
 from tests.simulator.bugs import BUGS, QUICK, hunt
 
 pytestmark = pytest.mark.long
 
-QUICKEST = [bug for bug in QUICK if bug.seeds <= 10]
-EACH_TIME = QUICKEST[::2]  # a few from every part of the product
-OTHERS = [bug for bug in QUICK if bug not in EACH_TIME]
 
-
-@pytest.mark.parametrize(
-    "bug", sample(len(EACH_TIME), [*EACH_TIME, *OTHERS]), ids=lambda bug: bug.name
-)
+@pytest.mark.parametrize("bug", QUICK, ids=lambda bug: bug.name)
 def test_the_bug_is_seen(bug: Bug) -> None:
     found = hunt(bug.name, bug.seeds)
     assert found.seeds, f"{bug.seeds} seeds did not show {bug.name}: {bug.text}"
