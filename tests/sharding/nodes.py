@@ -62,7 +62,8 @@ class Groups:
             is_spread = sum(bool(ranges) for ranges, _ in slots[0]) >= owners
             return is_whole and is_spread and all(one == slots[0] for one in slots)
 
-        eventually(agree, what=self.tails, poll_seconds=0.1)
+        # A node refuses CLUSTER until it learns that its cluster has become a group.
+        eventually(agree, what=self.tails, poll_seconds=0.1, ignoring=(redis.ResponseError,))
 
     def tails(self):
         return "\n".join(group.tails() for group in self.groups)
