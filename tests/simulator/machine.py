@@ -173,6 +173,7 @@ class SimChild:
         self.transport = SimPipeTransport(self)
         self.ring = ring_module.Ring.create(machine.ring_bytes)
         self.slot = Slot.create(machine.ring_bytes // 64)  # some batches go by the pipe
+        machine.shared += [self.ring, self.slot]
         self.pipe_fd = 3 * self.pid
         self.to_serving = 3 * self.pid + 1
         self.to_consensus = 3 * self.pid + 2
@@ -290,6 +291,7 @@ class Machine:
         self.service: Any = None
         self.host: SimHost | None = None
         self.child: SimChild | None = None
+        self.shared: list[Any] = []  # the rings and slots of all its consensus processes
         self.port_of_clients: Any = None  # set once the serving process accepts clients
         self.ring_bytes = simulation.shape.ring_bytes
         self.disk_delay = simulation.shape.disk_delay
@@ -463,6 +465,8 @@ class Machine:
             self.child.process.die()
         if self.serving is not None:
             self.serving.die()
+        for memory in self.shared:  # or their descriptors would wait for the garbage collector
+            memory.close()
 
     def pause(self, which: str) -> list[Process]:
         """SIGSTOP one process of the node, or both."""

@@ -96,6 +96,12 @@ def test_a_run_never_reaches_the_real_disk(monkeypatch: pytest.MonkeyPatch) -> N
     assert not used
 
 
+def test_a_run_leaves_no_descriptors_open() -> None:
+    before = len(os.listdir("/proc/self/fd"))
+    simulate(24, Options())
+    assert len(os.listdir("/proc/self/fd")) <= before
+
+
 def test_a_seed_decides_everything() -> None:
     """Two processes with different hash seeds produce the same run, to the last line."""
     code = FINGERPRINT.replace("SEEDS", str((3, 24) if IS_LONG else (24,)))
