@@ -31,6 +31,7 @@ from pyraft_fast.consensus.identity import (
 )
 from pyraft_fast.consensus.wal import START_DICE_BITS
 from pyraft_fast.core.raft import Raft
+from pyraft_fast.core.work import Role
 
 EPOCH_SECONDS: Final = 1_577_836_800  # 1 January 2020
 START_MAX: Final = 2**39  # caps a clock that is far ahead; release 02851c3 needs < 2**40
@@ -98,6 +99,11 @@ class Witness:
             return None
         seen = self._seen.get(caller.incarnation, UNSEEN)
         refusal = None
+        # A leader hears from every live member, so a silent link from the caller's own address was
+        # left by an earlier process, whose end did not reach us.
+        is_silent = self._raft.role is Role.LEADER and silence >= GONE_SECONDS
+        if is_silent and linked is not None and linked.addr == caller.addr:
+            linked = None
         if seen.start not in (0, life.start):
             if linked is not None and linked.incarnation == caller.incarnation:
                 refusal = self._judge_double(caller, life.before < seen.start, linked, silence)

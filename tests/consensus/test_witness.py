@@ -113,6 +113,15 @@ def test_two_at_one_address_end_neither() -> None:
     assert code(witness, Life(301, 200), linked=HOME, silence=NEVER) == REFUSED_NODE
 
 
+def test_a_dead_link_does_not_hide_old_files_from_the_leader() -> None:
+    raft = raft_of((1,) * 10, commit=10)
+    lead(raft)
+    witness = witness_of(raft)
+    assert code(witness, Life(300, 200)) == ""
+    assert code(witness, Life(301, 200), linked=HOME) == REFUSED_NODE
+    assert code(witness, Life(301, 200), linked=HOME, silence=NEVER) == REFUSED_OLD
+
+
 def test_numbers_of_starts_grow_and_fit_older_releases() -> None:
     dice = Random(1)
     now_ms = 1_800_000_000_000
