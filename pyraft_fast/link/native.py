@@ -91,7 +91,7 @@ def start_thread(
 
 def join_thread(thread: threading.Thread) -> None:
     """Wait for a thread that is about to end, unless it is a greenlet of another real thread."""
-    if _monkey() is None:
+    if not has_greenlets():
         thread.join()
 
 
