@@ -51,7 +51,7 @@ TYPO_LIKENESS_MIN: Final = 0.87  # `cluster-secret-fil` is a typo, `cluster-conf
 
 @dataclass
 class Configuration:
-    """What a file says: `values` by the names in `OWN`, and `warnings` to log at the start."""
+    """A parsed file: `values` by the names in `OWN`, and `warnings` to log at the start."""
 
     file: str
     values: dict[str, Any] = field(default_factory=dict)

@@ -23,7 +23,7 @@ WORD: Final = re.compile(
 )
 ESCAPE: Final = re.compile(rb"\\(x[0-9a-fA-F]{2}|.)")
 ESCAPED: Final = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
-# What word processors and web pages put in place of quotes and spaces.
+# Word processors and web pages put these characters in place of quotes and spaces.
 LOOKALIKES: Final = re.compile("^[\u201c\u201e\u2018].*|.*[\u201d\u2019\xa0\u200b]$")
 
 

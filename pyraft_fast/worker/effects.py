@@ -1,4 +1,4 @@
-"""What a write did to each of its keys, as a command that another group can repeat on that key."""
+"""A write's effect on each of its keys, as a command that another group can repeat on that key."""
 
 from __future__ import annotations
 

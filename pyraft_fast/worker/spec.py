@@ -256,7 +256,7 @@ class CommandSpec:
 
 SPECS: Final[dict[str, CommandSpec]] = {}  # the built-in commands of all imported modules
 UNDESCRIBED: Final = CommandSpec()
-# What decorators have said about each handler. Compiled functions take no attributes.
+# The facts that decorators attach to each handler. Compiled functions take no attributes.
 _DECLARED: Final[WeakKeyDictionary[Callable[..., Any], CommandSpec]] = WeakKeyDictionary()
 # These are true of a name, so a handler that replaces a built-in command inherits them.
 _INHERITED: Final = (

@@ -1,4 +1,4 @@
-"""What the `pyraft-fast` command does for its process. A node in a program does none of it."""
+"""The `pyraft-fast` command sets up its own process here. A node in a program does not."""
 
 from __future__ import annotations
 

@@ -209,7 +209,7 @@ class Rows:
         return row
 
     def _logged_spec(self, offset: int, name: str) -> CommandSpec | None:
-        """What a name means at this point of the log."""
+        """The meaning of a name at this point of the log."""
         spec = self._spec(offset, name)
         function = self._versions.logged(offset, name, None if spec is None else spec.function)
         if offset == SYSTEM_OFFSET:

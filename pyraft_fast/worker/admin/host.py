@@ -1,4 +1,4 @@
-"""What the commands about a node may ask of it."""
+"""The interface through which local commands use their node."""
 
 from __future__ import annotations
 

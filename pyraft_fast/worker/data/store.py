@@ -563,7 +563,7 @@ class Store:
 
 
 class Context(Protocol):
-    """What a built-in command may use. In a write, all of it is the same on every node."""
+    """The context of a built-in command. In a write, all of it is the same on every node."""
 
     @property
     def store(self) -> Store:
