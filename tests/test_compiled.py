@@ -17,16 +17,15 @@ import sys
 import sysconfig
 from fnmatch import fnmatch
 from itertools import chain
-from pathlib import Path
 from typing import Final
 
 import pytest
 
 import tests
+from tests import ROOT
 from tests.samples import IS_LONG
 from tests.sources import nodes_of
 
-ROOT: Final = Path(__file__).resolve().parents[1]
 SUFFIX: Final = sysconfig.get_config_var("EXT_SUFFIX")  # other Pythons may have built here too
 SOURCES: Final = sorted(tests.BY_MYPYC)
 TYPED: Final = sorted((ROOT / "pyraft_fast").glob("*/**/*.pxd"))  # one per Cython module

@@ -17,7 +17,7 @@ from pyraft_fast.errors import ConfigError
 from pyraft_fast.flags import Parser
 from pyraft_fast.settings import SETTINGS, Settings
 from pyraft_fast.sharding.launcher import flags_of
-from tests.test_settings import GOOD, SWITCHES
+from tests.setting_values import GOOD, SWITCHES
 
 Load = Callable[..., Settings]
 DEBIAN = Path("/etc/redis/redis.conf")

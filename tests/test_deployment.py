@@ -15,9 +15,9 @@ import yaml
 
 from pyraft_fast import raft
 from pyraft_fast.settings import Settings, memory
+from tests import ROOT
+from tests.deployment import SYSTEMD, unit
 
-ROOT = Path(__file__).resolve().parents[1]
-SYSTEMD = ROOT / "examples" / "systemd"
 COMPOSE = ROOT / "examples" / "compose" / "compose.yaml"
 
 
@@ -25,14 +25,6 @@ def read(command: str) -> Settings:
     """The settings of a node that is started with these flags."""
     args = raft.parse_default_args(argparse.ArgumentParser(), shlex.split(command))
     return Settings(args.nid, args.addr, args.ensemble_map, **raft.settings_of(args))
-
-
-def unit() -> dict[str, list[str]]:
-    text = (SYSTEMD / "pyraft-fast.service").read_text().replace("\\\n", "")
-    found: dict[str, list[str]] = {}
-    for name, value in re.findall(r"^(\w+)=(.*)$", text, re.MULTILINE):
-        found.setdefault(name, []).append(value)
-    return found
 
 
 def test_systemd_understands_the_unit(tmp_path: Path) -> None:

@@ -10,8 +10,9 @@ from typing import Any
 
 from pyraft_fast.security.files import check_files
 from pyraft_fast.settings import Settings
+from tests import ROOT
 
-PAGE = Path(__file__).resolve().parents[1] / "docs" / "security.md"
+PAGE = ROOT / "docs" / "security.md"
 
 
 def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext, host: str) -> None:

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
 from pyraft_fast import limits
-
-ROOT = Path(__file__).resolve().parents[1]
+from tests import ROOT
 
 
 def mirrored() -> dict[str, int]:

@@ -20,11 +20,11 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast.version import VERSION
-from tests.test_dockerfile import build_wheel
+from tests import ROOT
+from tests.deployment import build_wheel
 
 pytestmark = pytest.mark.long
 
-ROOT = Path(__file__).resolve().parents[1]
 EXTENSIONS = [path.stem for path in (ROOT / "ext").glob("*.pyx")]
 
 

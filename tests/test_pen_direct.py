@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.test_pen import Bench
+from tests.wal_writer import Bench
 
 BLOCK = 4096
 AT_FDCWD = -100

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast import _digest, _elements
+from tests import ROOT
 
-ROOT = Path(__file__).resolve().parents[1]
 IS_KNOWN = sys.version_info < (3, 15) and not sysconfig.get_config_var("Py_GIL_DISABLED")
 CHECKS = """
 #include "arenas.h"

@@ -14,69 +14,12 @@ from pyraft_fast.errors import ProtocolError, ReplyError
 from pyraft_fast.limits import ARGC_MAX, BULK_BYTES_MAX, INLINE_BYTES_MAX, NESTING_MAX
 from pyraft_fast.protocol.replies import Map, Push, Status, Verbatim
 from tests.fuzz import fuzz_resp
+from tests.resp_cases import BROKEN, COMMANDS
 from tests.twins import resp_twin
 
 CORPUS = sorted((Path(__file__).parent / "corpus" / "resp").glob("*.bin"))
 TAIL = b"*1\r\n$4\r\nTAIL\r\n"
 
-COMMANDS: list[tuple[bytes, list[list[str]]]] = [
-    (b"", []),
-    (b"*1\r\n$4\r\nPING\r\n", [["PING"]]),
-    (b"*2\r\n$3\r\nGET\r\n$0\r\n\r\n", [["GET", ""]]),
-    (b"*1\r\n$4\r\n\r\n\r\n\r\n", [["\r\n\r\n"]]),
-    (b"*2\r\n$1\r\na\r\n$1\r\nb\r\n*1\r\n$1\r\nc\r\n", [["a", "b"], ["c"]]),
-    (b"*0\r\n*-1\r\n*-7\r\n*1\r\n$1\r\na\r\n", [["a"]]),
-    (b"*2\r\n$2\r\n\xc3\xa9\r\n$3\r\n\xe6\x97\xa5\r\n", [["é", "日"]]),
-    (b"*2\r\n$1\r\n\xff\r\n$3\r\n\xed\xb0\x80\r\n", [["\udcff", "\udced\udcb0\udc80"]]),
-    (b"*2\r\n$16\r\nsixteen.letters.\r\n$17\r\nseventeen.letters\r\n",
-     [["sixteen.letters.", "seventeen.letters"]]),
-    (b"*1\r\n$10\r\n0123456789\r\n", [["0123456789"]]),
-    (b"PING\r\n", [["PING"]]),
-    (b"PING\n", [["PING"]]),
-    (b"\r\n\n \t \r\nPING a\r\n", [["PING", "a"]]),
-    (b"  set\tk \x0b v  \n", [["set", "k", "v"]]),
-    (b"PING\r\r\n", [["PING"]]),
-    (b"a\rb\n", [["a", "b"]]),
-    (b"a\x0bb a\x00b\n", [["a\x0bb", "a\x00b"]]),
-    (b'set "a b" \'c d\' ""\r\n', [["set", "a b", "c d", ""]]),
-    (b'"\\x41\\xff\\x4\\n\\r\\t\\b\\a\\q\\"\\\\"\n', [["A\udcffx4\n\r\t\b\aq\"\\"]]),
-    (b"'\\n\\'\\x41'\n", [["\\n'\\x41"]]),
-    (b'foo"bar" x\'y z\'\n', [["foobar", "xy z"]]),
-    (b'"a"\x0b"b"\n', [["a", "b"]]),
-    (b"p" * 600 + b"\n", [["p" * 600]]),
-]  # fmt: skip
-
-BROKEN: list[tuple[bytes, str]] = [
-    (b"*x\r\n", "invalid multibulk length"),
-    (b"*\r\n", "invalid multibulk length"),
-    (b"*01\r\n", "invalid multibulk length"),
-    (b"*+1\r\n", "invalid multibulk length"),
-    (b"*-0\r\n", "invalid multibulk length"),
-    (b"*-\r\n", "invalid multibulk length"),
-    (b"*1 \r\n", "invalid multibulk length"),
-    (b"*2147483648\r\n", "invalid multibulk length"),
-    (b"*9223372036854775808\r\n", "invalid multibulk length"),
-    (b"*-9223372036854775809\r\n", "invalid multibulk length"),
-    (b"*1\r\nPING\r\n", "expected '$', got 'P'"),
-    (b"*1\r\n\r\n", "expected '$', got ' '"),
-    (b"*1\r\n:4\r\nPING\r\n", "expected '$', got ':'"),
-    (b"*1\r\n\xff4\r\n", "expected '$', got '\udcff'"),
-    (b"*1\r\n$-1\r\n", "invalid bulk length"),
-    (b"*1\r\n$\r\n", "invalid bulk length"),
-    (b"*1\r\n$x\r\n", "invalid bulk length"),
-    (b"*1\r\n$04\r\nPING\r\n", "invalid bulk length"),
-    (b"*1\r\n$4 \r\nPING\r\n", "invalid bulk length"),
-    (b"*1\r\n$536870913\r\n", "invalid bulk length"),
-    (b"*" + b"1" * 70_000, "too big mbulk count string"),
-    (b"*1\r\n$" + b"1" * 70_000, "too big bulk count string"),
-    (b"a" * 70_000, "too big inline request"),
-    (b'set "a\r\n', "unbalanced quotes in request"),
-    (b"get a'b\r\n", "unbalanced quotes in request"),
-    (b'set "a"b c\r\n', "unbalanced quotes in request"),
-    (b"set 'a'b\r\n", "unbalanced quotes in request"),
-    (b'echo "abc\\\r\n', "unbalanced quotes in request"),
-    (b"*1\n$4\nPING\n\r\n", "invalid multibulk length"),
-]
 
 # This parser is stricter than redis-server here: it rejects a wrong length at once.
 STRICTER: list[tuple[bytes, str]] = [

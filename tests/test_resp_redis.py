@@ -14,7 +14,7 @@ import pytest
 
 from pyraft_fast._resp import Parser, ReplyParser
 from pyraft_fast.errors import ProtocolError
-from tests.test_resp_parser import BROKEN, COMMANDS
+from tests.resp_cases import BROKEN, COMMANDS
 
 SHOW_WORDS = b'eval "return ARGV" 0 '
 PIECES = (

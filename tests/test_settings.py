@@ -17,55 +17,11 @@ from pyraft_fast import RaftNode, raft
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.settings import SETTINGS, Settings
 from pyraft_fast.worker.admin.config import change_settings, show_settings
+from tests import ROOT
+from tests.setting_values import GOOD, SWITCHES
 
-PAGE = Path(__file__).resolve().parents[1] / "docs" / "settings.md"
+PAGE = ROOT / "docs" / "settings.md"
 HERE = ("1", "127.0.0.1:5010")
-# Values of each setting as people type them, and what they become.
-GOOD: dict[str, list[tuple[str, Any]]] = {
-    "nid": [("a", "a")],
-    "addr": [("127.0.0.1:5010", "127.0.0.1:5010"), ("[::1]:5010", "[::1]:5010")],
-    "ensemble": [("2/127.0.0.1:5020", {"2": "127.0.0.1:5020"})],
-    "expect": [("1", 1)],
-    "folder": [("/data", "/data"), ("~/data", str(Path.home() / "data"))],
-    "bind": [("0.0.0.0", "0.0.0.0"), ("127.0.0.1,[::1]", "127.0.0.1 ::1")],
-    "reads": [("lease", "lease"), ("MAX-AGE:5", "max-age:5")],
-    "fsync": [("never", "never"), ("no", "never")],
-    "digests": [("off", "off")],
-    "heartbeat_ms": [("10", 10), ("100", 100)],
-    "election_ms": [("400-500", (400, 500)), ("400", (400, 800))],
-    "log_max": [("1", 1), ("1_000", 1000)],
-    "password": [("word", "word")],
-    "idle_seconds_max": [("60", 60)],
-    "clients_max": [("1", 1), ("20000", 20000)],
-    "notify_events": [("KEA", "AKE"), ("xg$E", "g$xE"), ("", ""), ("Amn", "Anm")],
-    "memory_bytes_max": [("0", 0), ("64mb", 64 << 20), ("2GB", 2 << 30), ("2Gi", 2 << 30)],
-    "eviction": [("noeviction", "noeviction"), ("AllKeys-LRU", "allkeys-lru")],
-    "eviction_samples": [("10", 10)],
-    "clients_memory_max": [("10%", "10%"), ("1mb", 1 << 20)],
-    "databases": [("1", 1), ("64", 64)],
-    "replace_after_seconds": [("3600", 3600), ("0", 0)],
-    "tls_port": [("0", 0)],
-    "tls_cert_file": [("/tls/node.crt", "/tls/node.crt")],
-    "tls_key_file": [("/tls/node.key", "/tls/node.key")],
-    "tls_key_file_pass": [("word", "word")],
-    "tls_ca_cert_file": [("/tls/ca.crt", "/tls/ca.crt")],
-    "tls_auth_clients": [("no", "no"), ("Optional", "optional")],
-    "cluster_secret_file": [("/tls/secret", "/tls/secret")],
-    "sentinel_name": [("orders-1.eu", "orders-1.eu")],
-    "slow_us": [("-1", -1), ("0", 0), ("5000", 5000)],
-    "slow_log_max": [("0", 0), ("1000", 1000)],
-    "latency_ms": [("100", 100)],
-    "zookeeper_port": [("2181", 2181)],
-    "group_count": [("4", 4)],
-    "group_number": [("0", 0)],
-    "http": [
-        ("127.0.0.1:8010", "127.0.0.1:8010"),
-        (":8010", "127.0.0.1:8010"),
-        ("http://localhost:8010/", "localhost:8010"),
-        ("0.0.0.0:80", "0.0.0.0:80"),
-        ("[::1]:8010", "[::1]:8010"),
-    ],
-}
 BAD: dict[str, list[str]] = {
     "nid": ["two words", ""],
     "addr": ["nonsense", "127.0.0.1:65535"],
@@ -101,10 +57,6 @@ BAD: dict[str, list[str]] = {
     "zookeeper_port": ["0", "65536"],
     "http": ["8010", "127.0.0.1:http", "127.0.0.1:0"],
 }
-SWITCHES = {
-    "observer", "overwrite_peer", "accept_changes", "check_machines", "protected", "tls_cluster",
-    "accept_unproven",
-}  # fmt: skip
 
 
 def test_every_setting_is_tried_here() -> None:

@@ -21,9 +21,9 @@ import pyraft_fast
 from pyraft_fast.errors import ConfigError, StartError
 from pyraft_fast.link import pipe, spawn
 from pyraft_fast.link.spawn import Child, start_child
+from tests import ROOT
 from tests.ring_player import receive, send
 
-ROOT = Path(__file__).resolve().parents[1]
 MODULE = "tests.ring_player"
 
 

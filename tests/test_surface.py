@@ -22,8 +22,8 @@ from pyraft_fast.node import RaftNode
 from pyraft_fast.serving.clients import connection_commands
 from pyraft_fast.worker.table import CALLBACKS
 from pyraft_fast.worker.worker import MergedWorker, Worker
+from tests import ROOT
 
-ROOT = Path(__file__).resolve().parents[1]
 NAMES = {
     "raft": "RaftNode Future RaftException parse_default_args make_default_node CONF_LOG_MAX "
     "CONF_LOG_FILE_MAX CONF_VOTING_TIME CONF_PING_TIMEOUT ERROR_CAST ERROR_APPEND_ENTRY "

@@ -3,12 +3,9 @@ must match its sources."""
 
 from __future__ import annotations
 
-import hashlib
 import os
-import random
 import subprocess
 import sys
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -20,37 +17,16 @@ from pyraft_fast.errors import InvariantError, RaftException
 from pyraft_fast.serving.replica.apply import RIDING, NodeFailure
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.rounds import Rounds
-from tests.samples import IS_LONG
-from tests.turn_script import script
+from tests import ROOT
+from tests.turn_digest import SEEDS, lower, play
 from tests.turn_world import LOW_BOUNDS, ME, START, World
-
-ROOT = Path(__file__).resolve().parents[1]
-SEEDS, STEPS = 600 if IS_LONG else 60, 80
-
-
-def lower(patch: pytest.MonkeyPatch, low: dict[str, int]) -> None:
-    for name, value in low.items():
-        patch.setattr(bounds, name, value)
-
-
-def play(seed: int) -> str:
-    """Return a digest of everything observable in one script."""
-    dice = random.Random(f"turn {seed}")
-    password = dice.choice([None, None, "secret"])
-    seen = hashlib.sha256()
-    with pytest.MonkeyPatch.context() as patch:
-        lower(patch, {name: low for name, low in LOW_BOUNDS.items() if dice.random() < 0.6})
-        world = World(password)
-        for step in script(dice, STEPS):
-            seen.update(repr(world.play(*step)).encode())
-    return seen.hexdigest()
 
 
 def test_what_is_compiled_does_what_its_sources_do() -> None:
     code = (
         "from pyraft_fast.serving.clients import connection\n"
         "assert connection.__file__.endswith('.so')\n"
-        "from tests.test_turn import SEEDS, play\n"
+        "from tests.turn_digest import SEEDS, play\n"
         "for seed in range(SEEDS): print(play(seed))"
     )
     env = {**os.environ, tests.COMPILED: "1"}

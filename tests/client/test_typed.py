@@ -16,7 +16,7 @@ from pyraft_fast.client.typed import asking
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.machines.calls import Waiting
-from tests.machines.test_commands import Bench
+from tests.machines.log_runner import Bench
 
 
 class Part(NamedTuple):

@@ -7,7 +7,7 @@ import random
 import socket
 from collections.abc import Awaitable, Callable, Coroutine
 
-from pyraft_fast._wire import Frame
+from pyraft_fast._wire import Frame, encode_frame
 from pyraft_fast.address import Address
 from pyraft_fast.consensus.dialing import look_up
 from pyraft_fast.consensus.door import Door
@@ -139,3 +139,7 @@ def make_joiner(
     joiner = Joiner(fresh, given, random.Random(2), host.log, look_up)
     host.answers = lambda op, args: joiner.answer().value()
     return joiner
+
+
+def message(number: int, body: bytes = b"") -> list[bytes]:
+    return [encode_frame(FrameType.MESSAGE, {"n": number}, len(body)), body]

@@ -3,32 +3,25 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 from pathlib import Path
-from types import SimpleNamespace
-from typing import cast
 from unittest.mock import MagicMock
 
 import pytest
 
 from pyraft_fast import _entry
-from pyraft_fast._slot import NOT_ADDED, Slot
-from pyraft_fast._system import now_ms
+from pyraft_fast._slot import NOT_ADDED
 from pyraft_fast._wire import Frame, FrameReader, decode_message
 from pyraft_fast.consensus import driver, room
-from pyraft_fast.consensus.diskwork import Write
-from pyraft_fast.consensus.driver import Driver, Parts
-from pyraft_fast.consensus.forward import Proposal
 from pyraft_fast.consensus.frames import FrameType
 from pyraft_fast.consensus.identity import REFUSED_REMOVED, Identity, Refusal
 from pyraft_fast.consensus.lease_notice import WANTED_TICKS, LeaseNotice
 from pyraft_fast.consensus.resending import WAIT_SECONDS
-from pyraft_fast.core.membership import Membership
 from pyraft_fast.core.messages import MessageKind
 from pyraft_fast.core.raft import Raft
-from pyraft_fast.core.work import Config, Role
+from pyraft_fast.core.work import Role
 from pyraft_fast.link.ring import SOLE_VOTER
-from pyraft_fast.link.system import OS
+from tests.consensus.lone_driver import Bench, leading, until
+from tests.core.lease_holder import leased
 from tests.core.single import (
     CONFIG,
     accept,
@@ -39,102 +32,6 @@ from tests.core.single import (
     message,
     raft_of,
 )
-from tests.core.test_leases import leased
-
-CONFIG_SMALL = CONFIG._replace(uncommitted_bytes_max=1000)
-
-
-class Bench:
-    """The driver of node "1" in a cluster of `voters`, with a record of its outputs."""
-
-    def __init__(
-        self,
-        folder: Path,
-        voters: int,
-        config: Config = CONFIG_SMALL,
-        membership: Membership | None = None,
-    ) -> None:
-        self.writes: list[Write] = []
-        self.roles: list[str] = []  # as reported
-        self.serves: list[bool] = []  # reported with each role
-        self.resends = 0
-        self.on_write: Callable[[Write], object] = lambda _: None
-        self.links = MagicMock()
-        self.links.moved_bytes.return_value = self.links.queued_bytes.return_value = 0
-        self.links.is_up.return_value = True
-        self.slot = Slot.create(4096)
-        self.fits = {room.TAIL_BYTES: 1000, room.TAIL_BYTES_MAX: 1000}  # entries per byte limit
-        self.disk = SimpleNamespace(
-            is_idle=False, submit=self._submit,
-            compact=lambda keep_from: None,
-        )  # fmt: skip
-        serving = SimpleNamespace(role=self._role, resend=self._resend)
-        host = MagicMock()
-        host.identity = Identity(7, "1", "host1:1", 1)
-        server = MagicMock()
-        server.callers.return_value = {}
-        raft = raft_of(membership=membership or members(voters), config=config)
-        self.publisher = MagicMock(published=0, named="")
-        parts = SimpleNamespace(
-            clock=SimpleNamespace(now=now_ms),
-            raft=raft,
-            hard=raft.hard,
-            wal=SimpleNamespace(
-                begin_of_last=lambda bytes_max, index: index - self.fits[bytes_max],
-                size_bytes=0,
-                last=0,
-                bytes_from=lambda index: 0,
-                leave=lambda *_: None,
-            ),
-            disk=self.disk,
-            publisher=self.publisher,
-            links=self.links,
-            server=server,
-            pool=None,
-            snapshot=None,
-            folder=str(folder),
-            slot=self.slot,
-            system=OS,
-        )
-        self.driver = Driver(host, serving, cast(Parts, parts))
-
-    def _submit(self, job: object) -> None:
-        if isinstance(job, Write):
-            self.writes.append(job)
-            self.on_write(job)
-
-    def _role(self, *told: object) -> None:
-        self.roles.append(str(told[0]))
-        self.serves.append(bool(told[-1]))
-
-    def _resend(self) -> None:
-        self.resends += 1
-
-    def disk_done(self) -> None:
-        """Finish every write that was handed to the disk."""
-        writes, self.writes = self.writes, []
-        for write in writes:
-            write.done()
-        self.disk.on_reported()
-
-    def propose(self, number: int, size: int) -> None:
-        self.driver.propose(Proposal(1, 1, number, 1, b"x" * size))
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async def wait() -> None:
-        while not condition():
-            await asyncio.sleep(0.001)
-
-    await asyncio.wait_for(wait(), 10)
-
-
-async def leading(bench: Bench) -> None:
-    await until(lambda: bench.driver.raft.is_leader)
-    await until(lambda: bench.writes)
-    bench.disk_done()
-    await until(lambda: bench.driver.raft.log.commit)
-    await until(lambda: bench.resends)
 
 
 def test_a_turn_takes_what_lies_in_the_slot(tmp_path: Path) -> None:

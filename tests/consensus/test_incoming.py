@@ -11,7 +11,7 @@ from typing import Any
 from pyraft_fast._wire import encode_frame
 from pyraft_fast.consensus.frames import FrameType
 from pyraft_fast.consensus.identity import Hello, Identity
-from tests.consensus.test_links import Host, run_with, until
+from tests.consensus.hosts import Host, run_with, until
 
 
 def test_a_connection_that_ended_holds_no_memory() -> None:

@@ -15,11 +15,15 @@ from pyraft_fast.consensus.frames import FrameType
 from pyraft_fast.consensus.identity import Hello, Identity
 from pyraft_fast.consensus.joining import Found, Join
 from pyraft_fast.errors import MembershipError, StartError, TryAgain
-from tests.consensus.hosts import WAIT_SECONDS, Host, make_joiner, port_pair, run_with, until
-
-
-def message(number: int, body: bytes = b"") -> list[bytes]:
-    return [encode_frame(FrameType.MESSAGE, {"n": number}, len(body)), body]
+from tests.consensus.hosts import (
+    WAIT_SECONDS,
+    Host,
+    make_joiner,
+    message,
+    port_pair,
+    run_with,
+    until,
+)
 
 
 def test_frames_arrive_in_order_from_whom_they_came() -> None:

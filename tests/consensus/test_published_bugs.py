@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.consensus.test_links import Host, message, run_with, until
+from tests.consensus.hosts import Host, message, run_with, until
 
 
 def test_rqlite_695_and_991_names_are_looked_up_at_every_connect(

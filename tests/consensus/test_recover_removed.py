@@ -15,7 +15,7 @@ from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.work import Config, HardState
 from pyraft_fast.storage.snapshot import Meta, newest_valid, snapshot_path, write_snapshot
-from tests.consensus.test_recover import HISTORY, LAST, ME, NEW, NID, OLD, SEGMENT, write_log
+from tests.consensus.survivor import HISTORY, LAST, ME, NEW, NID, OLD, SEGMENT, write_log
 from tests.core.single import Shelf
 
 OUT = HISTORY[-1].with_removed(NID)

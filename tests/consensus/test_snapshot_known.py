@@ -11,7 +11,7 @@ from unittest.mock import MagicMock
 
 from pyraft_fast.consensus.snapshots import Offer, SnapshotFile
 from pyraft_fast.storage.snapshot import snapshot_path
-from tests.consensus.test_driver import Bench, leading, until
+from tests.consensus.lone_driver import Bench, leading, until
 from tests.core.single import members
 
 

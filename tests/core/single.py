@@ -15,6 +15,7 @@ from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.work import Config, HardState, Work
 
 CONFIG = Config("1", 1, 2, 10, 20, 1000, 4, 2000, commit_at_once=True)
+COMMANDS = 2
 
 
 class Shelf:
@@ -131,4 +132,18 @@ def led_alone() -> Raft:
     while not raft.is_leader or raft.log.commit < raft.term_start:
         tick(raft)
         obey(raft)
+    return raft
+
+
+def propose(raft: Raft, payload: bytes = b"") -> int:
+    assert raft.propose(COMMANDS, payload, 1, 0, 0, 0, 1000)
+    return raft.log.last
+
+
+def caught_up(raft: Raft) -> Raft:
+    """Bring both peers up to date."""
+    obey(raft)
+    for nid in ("2", "3"):
+        accept(raft, nid, raft.log.last)
+    obey(raft)
     return raft

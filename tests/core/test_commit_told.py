@@ -4,8 +4,19 @@ from __future__ import annotations
 
 from pyraft_fast.core.messages import MessageKind
 from pyraft_fast.core.raft import Raft
-from tests.core.single import CONFIG, accept, lead, message, obey, raft_of, tick, to
-from tests.core.test_replication import COMMANDS, caught_up, propose
+from tests.core.single import (
+    COMMANDS,
+    CONFIG,
+    accept,
+    caught_up,
+    lead,
+    message,
+    obey,
+    propose,
+    raft_of,
+    tick,
+    to,
+)
 
 PATIENT = CONFIG._replace(commit_at_once=False)
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pyraft_fast.core.leases import TICK_LATE_MS
 from pyraft_fast.core.reads import NO_LEASE
+from tests.core.lease_holder import LEASE_MS, SENT_MS, leased, ready
 from tests.core.single import accept, led_alone, members, obey, raft_of, tick
-from tests.core.test_leases import LEASE_MS, SENT_MS, leased, ready
 
 
 def test_a_shown_lease_covers_what_is_committed_until_it_ends() -> None:

@@ -6,8 +6,7 @@ from pyraft_fast.core.messages import MessageKind
 from pyraft_fast.core.progress import PROBE
 from pyraft_fast.core.replication import on_partial_message
 from pyraft_fast.limits import PROBE_BYTES_MAX
-from tests.core.single import CONFIG, accept, lead, message, obey, raft_of, tick, to
-from tests.core.test_replication import propose
+from tests.core.single import CONFIG, accept, lead, message, obey, propose, raft_of, tick, to
 
 
 def test_a_probe_brings_no_long_entry_however_often_heartbeats_are_answered() -> None:

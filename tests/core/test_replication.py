@@ -11,8 +11,10 @@ from pyraft_fast.core.work import Config
 from pyraft_fast.errors import InvariantError, LostEntries
 from tests.core.cluster import Cluster
 from tests.core.single import (
+    COMMANDS,
     CONFIG,
     accept,
+    caught_up,
     entries_of,
     entry,
     kinds,
@@ -20,12 +22,11 @@ from tests.core.single import (
     members,
     message,
     obey,
+    propose,
     raft_of,
     tick,
     to,
 )
-
-COMMANDS = 2
 
 
 def append(
@@ -44,20 +45,6 @@ def append(
 
 def terms_of(raft: Raft) -> list[int]:
     return [raft.log.term(index) for index in range(1, raft.log.last + 1)]
-
-
-def propose(raft: Raft, payload: bytes = b"") -> int:
-    assert raft.propose(COMMANDS, payload, 1, 0, 0, 0, 1000)
-    return raft.log.last
-
-
-def caught_up(raft: Raft) -> Raft:
-    """Bring both peers up to date."""
-    obey(raft)
-    for nid in ("2", "3"):
-        accept(raft, nid, raft.log.last)
-    obey(raft)
-    return raft
 
 
 # Following

@@ -7,7 +7,6 @@ import sys
 import threading
 from collections import Counter, defaultdict, deque
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
 from functools import cache, cached_property
 from typing import Any
 
@@ -19,6 +18,7 @@ from pyraft_fast.machines.shape import shape_of
 from pyraft_fast.testing import Cluster
 from pyraft_fast.worker.waiting import Wait
 from tests.machines.bench import Bench, machine
+from tests.machines.library import Library, Stats
 
 
 class Tickets(Machine):
@@ -120,41 +120,6 @@ def test_a_counter_behaves_like_one() -> None:
         assert run(lambda m: count(m.hits)) == count(model)
     run(lambda m: setattr(m, "hits", m.hits + Counter("z")))
     assert run(lambda m: dict(m.hits.data)) == model + Counter("z")
-
-
-@dataclass
-class Stats:
-    words: Counter[str] = field(default_factory=Counter)
-    lines: defaultdict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
-    recent: deque[int] = field(default_factory=lambda: deque(maxlen=2))
-
-
-class Library(Machine):
-    books: defaultdict[str, Stats]
-    credit: defaultdict[str, int] = defaultdict(lambda: 10)  # noqa: RUF012
-    log: deque[str] = deque(maxlen=2)  # noqa: RUF012
-
-    @write
-    def add(self, book: str, word: str, *, line: int, cost: int = 1) -> int:
-        stats = self.books[book]
-        stats.words[word] += 1
-        stats.lines[word].append(line)
-        stats.recent.append(line)
-        self.log.append(word)
-        self.credit[book] -= cost
-        return self.credit[book]
-
-    @read
-    def stats(self, book: str) -> Stats:
-        return self.books[book]
-
-    @read
-    def lines(self, book: str, word: str = "the", *, limit: int) -> list[int]:
-        return self.books[book].lines[word][:limit]
-
-    @read
-    def summary(self) -> tuple[list[str], deque[str]]:
-        return [*self.books], self.log
 
 
 def test_defaultdicts_counters_and_deques_are_state() -> None:

@@ -15,8 +15,8 @@ from pyraft_fast import Machine, RaftNode, read, write
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines.guard import ImpureWrite, uninstall
 from pyraft_fast.machines.purity import pure
+from tests.machines.log_runner import Bench
 from tests.machines.orders import Orders, Stock
-from tests.machines.test_commands import Bench
 
 PRICES = {"pen": 3}
 Make = Callable[..., Bench]

@@ -18,8 +18,8 @@ from pyraft_fast.machines.versions.driver import Driver
 from pyraft_fast.machines.versions.migration import Migration
 from pyraft_fast.machines.views import END
 from tests.machines.bench import Bench, machine
+from tests.machines.migrations import filled, step, switch, text
 from tests.machines.seats import First, OldSeat, Second
-from tests.machines.test_versions import filled, step, switch, text
 
 Cents = NewType("Cents", int)
 Owned = make_dataclass("Owned", [("owner", str, "")])

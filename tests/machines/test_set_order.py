@@ -8,11 +8,9 @@ import pytest
 
 from pyraft_fast import Node
 from pyraft_fast.worker.worker import Worker
-from tests.machines import test_purity
-from tests.machines.test_purity import HEAD, Program, refusal
+from tests.machines.programs import HEAD, Program, refusal
+from tests.machines.programs import program as program
 from tests.process.cluster import free_port
-
-program = test_purity.program
 
 AROUND = """
 import heapq

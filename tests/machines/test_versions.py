@@ -14,34 +14,17 @@ import pytest
 
 from pyraft_fast import converts
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines.versions.catalog import Entry
-from pyraft_fast.machines.versions.steps import step_words
 from pyraft_fast.machines.views import END
 from pyraft_fast.testing import Cluster
 from pyraft_fast.worker.waiting import Wait
+from tests import ROOT
 from tests.machines.bench import Bench, machine
+from tests.machines.migrations import filled, step, switch, text
 from tests.machines.seats import First, OldSeat, Second, Third
 
 
 def record(*fields: Any) -> Any:
     return make_dataclass("Record", fields)
-
-
-def filled() -> Bench:
-    run = Bench(First).migrate()
-    run.command("seats.fill", 0, 300)
-    return run
-
-
-def step(run: Bench, *words: Any) -> None:
-    entry = step_words(run.lineage, "migrate", *words)
-    for _ in range(2):  # a step that is proposed twice runs once
-        run.versions.apply(run.node, entry)
-
-
-def switch(run: Bench) -> None:
-    before = run.lineage.entry.encode()
-    step(run, "switch", Entry(2, run.lineage.newest.schema).encode(), {}, before, 10, False)
 
 
 @pytest.mark.parametrize(
@@ -69,10 +52,6 @@ def test_changed_types_are_noticed(
         assert run.lineage.entry == before.lineage.entry
     else:
         assert run.migrate().lineage.entry.schema == run.lineage.newest.schema
-
-
-def text(old: int) -> str:
-    return f"<{old}>"
 
 
 def test_fields_are_converted_or_dropped_but_never_forgotten() -> None:
@@ -164,7 +143,7 @@ def test_conditions_wait_for_the_switch_and_followers_for_the_last_item() -> Non
 
 
 def test_the_releases_of_the_manual(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    page = (Path(__file__).parents[2] / "docs" / "upgrading.md").read_text()
+    page = (ROOT / "docs" / "upgrading.md").read_text()
     names = ("v1", "v2", "v3", "with_total")
     for name, code in zip(names, re.findall(r"(?s)```python\n(.*?)```", page), strict=False):
         (tmp_path / f"{name}.py").write_text(code)

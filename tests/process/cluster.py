@@ -27,7 +27,8 @@ from redis.backoff import NoBackoff
 from redis.exceptions import ClusterDownError, TryAgainError
 from redis.retry import Retry
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests import ROOT
+
 POLL_SECONDS = 0.02
 MOMENT_SECONDS = 0.3
 WAIT_SECONDS = 60.0  # generous, because the machine may be busy
@@ -42,6 +43,7 @@ CLAIMS = os.open(
 CLAIMED: deque[int] = deque()  # oldest first
 CLAIMED_MAX = 100  # more than any test needs, and few enough to leave ports for other runs
 PASSING_CODES = ("CLUSTERDOWN", "TRYAGAIN", "UNCERTAIN")
+EXIT_DIVERGED = 4
 T = TypeVar("T")
 
 
@@ -356,3 +358,10 @@ def cluster(
         yield made.start(*flags)
     finally:
         made.cleanup()
+
+
+def end_of(node: Node) -> str:
+    """Wait for a node to exit, and return the line that says why."""
+    assert node.process is not None
+    assert node.process.wait(WAIT_SECONDS) == EXIT_DIVERGED, node.text()
+    return next(line for line in node.text().splitlines() if "this node stops" in line)

@@ -7,7 +7,7 @@ import threading
 import redis
 
 from tests.process.cluster import Cluster, Node
-from tests.serving.test_tracking import Keeper
+from tests.serving.caching_clients import Keeper
 
 WRITES = 300
 

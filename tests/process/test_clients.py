@@ -13,15 +13,12 @@ import subprocess
 import sys
 import termios
 import time
-from pathlib import Path
 
 import pytest
 
 from tests.process.cluster import Cluster, Node, eventually
+from tests.process.redis_py import CLIENTS, VERSIONS
 from tests.samples import smoke
-
-CLIENTS = Path(sys.prefix) / "clients"
-VERSIONS = ("3.4.1", "5", "7", "8")
 
 # Run with each redis-py: connect with the defaults, write, read, expire, pipeline, and report.
 SCRIPT = """

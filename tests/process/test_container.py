@@ -10,8 +10,8 @@ from collections.abc import Iterator
 import pytest
 
 from pyraft_fast.client import Client
+from tests.deployment import steps
 from tests.process.cluster import LOOPBACK, ROOT, WAIT_SECONDS, free_port
-from tests.test_dockerfile import steps
 
 pytestmark = [
     pytest.mark.long,

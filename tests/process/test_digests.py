@@ -12,11 +12,10 @@ from pathlib import Path
 import pytest
 import redis
 
-from tests.process.cluster import WAIT_SECONDS, Cluster, Node, eventually
+from tests.process.cluster import WAIT_SECONDS, Cluster, Node, end_of, eventually
 from tests.samples import sample
-from tests.worker.test_differential import FAMILIES, Dealer
+from tests.worker.random_commands import FAMILIES, Dealer
 
-EXIT_DIVERGED = 4
 HANDLERS = ("stamp", "pick", "first")  # each gives a different result on every node
 PROGRAM = """
 import os
@@ -100,13 +99,6 @@ def press(node: Node, *commands: list[str], most: int = 400) -> int:
         except (redis.RedisError, OSError):
             return number
     return most
-
-
-def end_of(node: Node) -> str:
-    """Wait for a node to exit, and return the line that says why."""
-    assert node.process is not None
-    assert node.process.wait(WAIT_SECONDS) == EXIT_DIVERGED, node.text()
-    return next(line for line in node.text().splitlines() if "this node stops" in line)
 
 
 @pytest.mark.parametrize(

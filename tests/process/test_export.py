@@ -12,8 +12,8 @@ import redis
 
 from pyraft_fast.limits import BACKUPS_MAX
 from tests.process.cluster import LOOPBACK, WAIT_SECONDS, Cluster, Node, eventually
-from tests.process.test_data import everything, fill
-from tests.process.test_data import source as source
+from tests.process.redis_source import everything, fill
+from tests.process.redis_source import source as source
 
 
 def test_redis_loads_what_a_follower_exports(

@@ -19,27 +19,14 @@ import pytest
 from pyraft_fast.serving.clients.door import GRACE_SECONDS
 from tests.certificates import Authority
 from tests.process.cluster import LOOPBACK, PATIENT, Cluster, Node, eventually, free_port
+from tests.process.http_client import SECONDS, ask
 
-SECONDS = 20.0
 AS_IF_PUBLIC = """
 from pyraft_fast import raft
 from pyraft_fast.web import server
 server.is_loopback = lambda host: False
 raft.make_default_node().run()
 """
-
-
-def ask(
-    port: int, path: str, host: str = "localhost", method: str = "GET", **headers: str
-) -> tuple[int, str, dict[str, str]]:
-    """Make one request, and return its status, body and headers."""
-    line = http.client.HTTPConnection(LOOPBACK, port, timeout=SECONDS)
-    try:
-        line.request(method, path, headers={"Host": host, **headers})
-        answer = line.getresponse()
-        return answer.status, answer.read().decode(), {k.lower(): v for k, v in answer.getheaders()}
-    finally:
-        line.close()
 
 
 @pytest.fixture

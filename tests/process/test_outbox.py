@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from itertools import groupby
 from pathlib import Path
 
 from pyraft_fast.client import Client
+from tests import ROOT
 from tests.process.cluster import Cluster, eventually
-from tests.process.test_programs import BLOCKS
+
+BLOCKS = re.findall(r"```python\n(.*?)```", (ROOT / "docs/programs.md").read_text(), re.DOTALL)
 
 PROVIDER = """
 import asyncio, pathlib

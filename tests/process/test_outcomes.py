@@ -6,9 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.cluster import PATIENT, Cluster, eventually
-from tests.process.test_digests import end_of
-from tests.process.test_releases import ask
+from tests.process.cluster import PATIENT, Cluster, end_of, eventually
+from tests.process.commands import ask
 
 PROGRAM = """
 import os

@@ -10,9 +10,9 @@ from pyraft_fast.client import Client
 from pyraft_fast.worker.data.agreement import LEVEL
 from tests.machines.journal import Journal
 from tests.process.cluster import PATIENT, ROOT, Cluster, Node, eventually
+from tests.process.commands import ask, refusal
 from tests.process.released import PREVIOUS, released
-from tests.process.test_releases import ask, refusal
-from tests.process.test_upgrades import Writer
+from tests.process.writer import Writer
 from tests.samples import IS_LONG
 
 SCRIPT = "eval return(redis.call('incr','scripted')) 0"

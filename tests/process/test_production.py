@@ -20,6 +20,7 @@ from pyraft_fast.address import Address
 from pyraft_fast.consensus.dialing import Unreachable, ask
 from pyraft_fast.consensus.door import Who, make_door
 from pyraft_fast.settings import Settings
+from tests.deployment import unit
 from tests.process.cluster import (
     LOOPBACK,
     ROOT,
@@ -30,7 +31,6 @@ from tests.process.cluster import (
     free_port,
     with_ports,
 )
-from tests.test_deployment import unit
 
 DOCS = ROOT / "docs"
 BLOCKS = re.findall(r"```sh\n(.*?)```", (DOCS / "production.md").read_text(), re.DOTALL)

@@ -27,6 +27,7 @@ from pyraft_fast.errors import RaftException
 from tests.machines.bench import machine
 from tests.machines.seats import EURO, RELEASES, First, Renamed, Seat, Second, Third
 from tests.process.cluster import ROOT, Node, cluster, eventually, free_port, moment
+from tests.process.commands import ask, refusal
 from tests.samples import IS_LONG, THINK_SECONDS, sample
 
 ITEMS = 2500  # too many for one log entry
@@ -54,19 +55,6 @@ def deploy(node: Node, kind: type, kills: bool = False) -> None:
     node.kill() if kills else node.stop()
     node.program = program(node.folder.parent, kind)
     node.start()
-
-
-def ask(node: Node, *words: Any) -> Any:
-    with node.client(protocol=3) as client:
-        return client.execute_command(*words)
-
-
-def refusal(node: Node, *words: Any) -> str:
-    try:
-        ask(node, *words)
-    except redis.ResponseError as error:
-        return str(error)
-    return ""
 
 
 def status(node: Node) -> dict[str, Any]:

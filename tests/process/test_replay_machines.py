@@ -8,9 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.manual import blocks
 from tests.process.cluster import Node, eventually
-from tests.process.test_replay import Shop
-from tests.testing.test_page import REPLAYED
+from tests.process.replayed_shop import Shop
+
+REPLAYED = blocks("testing-programs.md", "text")[2]
 
 PROGRAM = """
 from dataclasses import dataclass

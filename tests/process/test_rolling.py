@@ -15,7 +15,7 @@ import redis
 
 from pyraft_fast.client import Client
 from tests.process.cluster import PATIENT, WAIT_SECONDS, Cluster, Node, eventually, free_port
-from tests.process.test_http import ask
+from tests.process.http_client import ask
 from tests.samples import IS_LONG
 
 KEYS = 500_000 if IS_LONG else 10_000

@@ -17,7 +17,7 @@ import redis
 from redis.sentinel import Sentinel
 
 from tests.process.cluster import LOOPBACK, Cluster, eventually
-from tests.process.test_clients import CLIENTS, VERSIONS
+from tests.process.redis_py import CLIENTS, VERSIONS
 
 MODULES = Path(sys.prefix) / "clients" / "node"
 PACKAGES = ("ioredis@5", "redis@5")

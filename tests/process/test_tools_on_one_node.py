@@ -11,10 +11,10 @@ import redis
 
 from pyraft_fast import Node
 from tests.process.cluster import connect, eventually, free_port
-from tests.process.test_data import everything, fill, url
-from tests.process.test_data import source as source
-from tests.process.test_dev import command
-from tests.process.test_http import ask
+from tests.process.command_line import command
+from tests.process.http_client import ask
+from tests.process.redis_source import everything, fill, url
+from tests.process.redis_source import source as source
 
 pytestmark = pytest.mark.smoke
 

@@ -20,7 +20,7 @@ from tests.process.cluster import (
     ports,
     with_ports,
 )
-from tests.process.test_dev import Dev
+from tests.process.command_line import Dev
 
 PAGE = (ROOT / "docs" / "tutorial.md").read_text()
 FILES = dict(re.findall(r"(?s)Save this as `(.*?)`.*?```python\n(.*?)```", PAGE))

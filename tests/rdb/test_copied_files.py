@@ -16,8 +16,8 @@ from pyraft_fast.moving.files import AOF_BASE
 from pyraft_fast.storage.snapshot import MAGIC, Meta, write_snapshot
 from pyraft_fast.worker.commands.once import ANSWERS, SESSIONS
 from pyraft_fast.worker.data.agreement import LEVEL, Agreement
+from tests.rdb.files import named
 from tests.rdb.local import LocalTarget
-from tests.rdb.test_files import named
 from tests.worker.fake_node import START_MS
 
 SECONDS = (START_MS // 1000 + 9).to_bytes(4, "little")

@@ -5,27 +5,8 @@ from __future__ import annotations
 import pytest
 
 from pyraft_fast.errors import BadPayload
-from pyraft_fast.rdb.files import Entry, Key, Library, read_file
-from pyraft_fast.rdb.reader import Reader
-from pyraft_fast.rdb.writing import length, write_value
-
-VALUE = write_value(("string", "v"))
-
-
-def named(name: str, value: bytes = VALUE) -> bytes:
-    """Return a key as files store it, with the type byte before the name."""
-    return value[:1] + length(len(name)) + name.encode() + value[1:]
-
-
-def entries(body: bytes, head: bytes = b"REDIS0011", piece: int = 1 << 20) -> list[Entry]:
-    data = [*(head + body)]
-
-    def more(size: int) -> bytes:
-        taken = bytes(data[: min(size, piece)])
-        del data[: len(taken)]
-        return taken
-
-    return list(read_file(Reader(b"", more)))
+from pyraft_fast.rdb.files import Key, Library
+from tests.rdb.files import entries, named
 
 
 def test_all_that_stands_between_keys() -> None:

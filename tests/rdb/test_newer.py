@@ -9,10 +9,10 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.rdb.payload import restore_value
 from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.words import raw, text
+from tests.rdb.files import entries, named
 from tests.rdb.local import LocalTarget
-from tests.rdb.test_files import entries, named
 from tests.twins.rdb_twin import encode_listpack
-from tests.worker.test_dumping import sealed
+from tests.worker.dumps import sealed
 
 # Replies of Redis 8.8.0 to DUMP, after XNACK, XADD IDMP and ARSET.
 NACKED = bytes.fromhex(

@@ -16,7 +16,7 @@ from pyraft_fast.rdb.reader import Reader
 from pyraft_fast.rdb.values import read_value
 from pyraft_fast.rdb.writing import length, write_value
 from tests.twins.rdb_twin import encode_listpack
-from tests.worker.test_dumping import EDGES, words_of
+from tests.worker.dumps import EDGES, words_of
 
 
 def ziplist_of(elements: list[bytes]) -> bytes:

@@ -16,7 +16,7 @@ from pyraft_fast.errors import ClusterDown
 from pyraft_fast.ready import Lock, LockLost, Locks, NotFree
 from pyraft_fast.testing import Cluster
 from pyraft_fast.worker.waiting import Wait
-from tests.machines.test_commands import Bench
+from tests.machines.log_runner import Bench
 from tests.ready.started import started
 from tests.serving.fake import service
 

@@ -13,7 +13,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.ready import Changed, Config, Limits, Queue, Schedule
 from pyraft_fast.worker.spec import declared
 from pyraft_fast.worker.waiting import Wait
-from tests.machines.test_commands import Bench
+from tests.machines.log_runner import Bench
 
 
 class Mail(Queue):

@@ -14,7 +14,7 @@ from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.storage import dump, snapshot
 from pyraft_fast.worker.commands.strings import do_set
 from pyraft_fast.worker.data.databases import within
-from tests.storage.test_snapshot import meta
+from tests.storage.model import meta
 from tests.worker.fake_node import FakeNode
 
 

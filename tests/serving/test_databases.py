@@ -12,8 +12,8 @@ import pytest
 from pyraft_fast.serving.clients.watching import Watching
 from pyraft_fast.serving.upgrades.agreeing import LEGACY
 from pyraft_fast.worker.types import RedisSet
+from tests.serving.comparable_clients import talkers
 from tests.serving.fake import FakeLog, FakeNode, eventually, running, service
-from tests.serving.test_watching import talkers
 from tests.worker.conftest import redis_client
 
 __all__ = ["redis_client"]

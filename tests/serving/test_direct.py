@@ -17,8 +17,7 @@ from pyraft_fast.future import Answered, Future
 from pyraft_fast.read_level import parse_level
 from pyraft_fast.serving.clients import direct
 from tests.serving.fake import FakeNode, eventually, running, service
-from tests.serving.test_lease_shown import show_lease
-from tests.serving.test_read_levels import NO_LEADER, Clock, facts
+from tests.serving.reads import NO_LEADER, Clock, facts, show_lease
 
 FOR_LONG_MS = 1_000_000
 

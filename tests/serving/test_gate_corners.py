@@ -2,7 +2,7 @@
 
 from pyraft_fast.serving.clients import door, subscribing
 from tests.serving.fake import eventually, running, service
-from tests.serving.test_removal import REFUSED, leave
+from tests.serving.removal import REFUSED, leave
 
 
 def test_a_refused_select_of_database_0_leaves_the_client_there(tmp_path):

@@ -7,28 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast import _entry
-from pyraft_fast.core.membership import Member, Membership
 from pyraft_fast.errors import StartError
-from pyraft_fast.serving.divergence.digests import Answer, Ask, Report, decode, encode
+from pyraft_fast.serving.divergence.digests import Answer, Ask, Report, decode
 from pyraft_fast.serving.divergence.diverged import mark_diverged
 from pyraft_fast.serving.divergence.guard import EXIT_DIVERGED
 from pyraft_fast.serving.divergence.running_digest import ALL, Sum
 from tests.process.cluster import eventually
 from tests.serving.fake import FakeLog, FakeNode, running, service
-
-MEMBERS = Membership(
-    9, tuple(Member(n, f"127.0.0.1:{n}", int(n) + 76, "voter") for n in "123")
-).encode()
-
-
-def of_three(log: FakeLog) -> None:
-    """Make nodes 1, 2 and 3 the members in this log. The node under test is 1."""
-    log.append(MEMBERS, 0, kind=_entry.KIND_CONFIG)
-
-
-def hear(node: FakeNode, nid: str, note: Report | Ask | Answer) -> None:
-    node.in_loop(lambda: node.consensus().events.digests(nid, encode(note)))
+from tests.serving.fake_peers import hear, of_three
 
 
 def twin(node: FakeNode, wrong: bool = False) -> Report:

@@ -7,13 +7,8 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast.link.ring import SOLE_VOTER
-from tests.serving.fake import FakeLog, FakeNode, running
-from tests.serving.test_read_levels import LEADER, NO_LEADER, Clock, eventually, facts, gate
-
-
-def show_lease(node: FakeNode, clock: Clock, index: int, ms_left: int, time_ms: int = 0) -> None:
-    until_ms = clock.ns // 1_000_000 + ms_left
-    node.in_loop(lambda: setattr(node.log, "lease", (index, time_ms, until_ms)))
+from tests.serving.fake import FakeLog, eventually, running
+from tests.serving.reads import LEADER, NO_LEADER, Clock, facts, gate, show_lease
 
 
 def test_a_read_by_the_lease_that_shows_asks_nobody(tmp_path: Path) -> None:

@@ -16,12 +16,13 @@ from tests.serving.fake import eventually, running
 SCRIPT = "EVAL \"return redis.call('set', 'order', 'paid')\" 0"
 EVERY_WRITE = """
 import sys
-from tests.worker import test_differential, test_differential_data
+from tests.worker.random_commands import FAMILIES, Dealer
+from tests.worker.random_data_commands import FAMILIES as MORE
 from tests.worker.fake_node import FakeNode
 
-node, dealer, used = FakeNode(), test_differential.Dealer(1), []
+node, dealer, used = FakeNode(), Dealer(1), []
 node.store.level = 4
-families = [*test_differential.FAMILIES, *test_differential_data.FAMILIES]
+families = [*FAMILIES, *MORE]
 commands = [[*map(str, family(dealer))] for family in families for _ in range(300)]
 sys.addaudithook(lambda event, given: event in ("open", "import") and used.append(given[0]))
 for words in commands:

@@ -22,7 +22,7 @@ from pyraft_fast.storage.outcomes import RECORD_BYTES
 from pyraft_fast.worker.commands import scripts, strings
 from pyraft_fast.worker.data.agreement import AGREE, SYSTEM_OFFSET, Agreement
 from tests.serving.fake import FakeLog, FakeNode, eventually, service
-from tests.serving.test_guard import hear, of_three
+from tests.serving.fake_peers import hear, of_three
 
 OUTSIDE = {"fee": 1}  # stands for a setting that the source check does not see
 LARGE = 1000

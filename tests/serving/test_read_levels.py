@@ -10,10 +10,8 @@ import pytest
 from pyraft_fast import _entry, raft
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.limits import READ_AGE_MS_MAX
-from pyraft_fast.link.pipe import RoleFact
 from pyraft_fast.read_level import ReadLevel, parse_level
 from pyraft_fast.serving.replica import reads
-from pyraft_fast.serving.replica.reads import ReadQueue
 from tests.serving.fake import (
     Client,
     FakeLog,
@@ -23,29 +21,7 @@ from tests.serving.fake import (
     service,
     time_out_after,
 )
-
-NO_LEADER = RoleFact("candidate", 2, "", "", False)
-LEADER = RoleFact("leader", 2, "1", "127.0.0.1:1", True)
-
-
-def gate(node: FakeNode) -> ReadQueue:
-    return service(node).shard.read_queue
-
-
-def facts(node: FakeNode) -> dict[str, Any]:
-    found: dict[str, Any] = node.in_loop(node.engine.facts)
-    return found
-
-
-class Clock:
-    """A monotonic clock that moves only when a test advances it."""
-
-    def __init__(self, node: FakeNode) -> None:
-        self.ns = gate(node).steady_ns()
-        node.in_loop(lambda: setattr(gate(node), "steady_ns", lambda: self.ns))
-
-    def pass_ms(self, ms: int) -> None:
-        self.ns += ms * 1_000_000
+from tests.serving.reads import LEADER, NO_LEADER, Clock, facts, gate
 
 
 def answer_read(node: FakeNode, at: int, index: int, time_ms: int) -> None:

@@ -14,16 +14,7 @@ from pyraft_fast.core.membership import VOTER, Member, Membership
 from pyraft_fast.errors import ClusterDown
 from pyraft_fast.link.pipe import RoleFact
 from tests.serving.fake import Client, FakeLog, FakeNode, running
-
-OUT = RoleFact("removed", 3, "", "", False)
-REFUSED = (
-    "-CLUSTERDOWN this node was removed from the cluster; the command was not executed, ask "
-    "another node"
-)
-
-
-def leave(node: FakeNode) -> None:
-    node.in_loop(lambda: node.consensus().events.role(OUT))
+from tests.serving.removal import OUT, REFUSED, leave
 
 
 def with_members() -> FakeLog:

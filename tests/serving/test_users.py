@@ -10,9 +10,10 @@ from typing import Any
 import pytest
 
 from pyraft_fast import _entry
+from tests import ROOT
 from tests.serving.fake import Client, FakeNode, eventually, running, service
 
-PAGE = Path(__file__).parents[2] / "docs" / "users.md"
+PAGE = ROOT / "docs" / "users.md"
 OPEN: list[Client] = []
 KEY = "-NOPERM this user has no permissions to access one of the keys used as arguments"
 CHANNEL = "-NOPERM this user has no permissions to access one of the channels used as arguments"

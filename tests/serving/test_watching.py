@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -24,6 +23,7 @@ from pyraft_fast.worker.data import watches
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, Agreement, Meaning
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.data.watches import EXEC
+from tests.serving.comparable_clients import Talker, talkers
 from tests.serving.fake import FakeLog, FakeNode, eventually, running, service
 from tests.worker.conftest import newer_client, redis_client
 
@@ -41,45 +41,6 @@ CHANGES = [
 LOOKS = ["GET s", "SMEMBERS u", "HGETALL h", "LRANGE l 0 -1", "ZRANGE z 0 -1", "EXISTS s u v w"]
 WATCHES = ["WATCH s", "WATCH u h", "WATCH l z", "WATCH t v", "WATCH w", "WATCH none s s"]
 ENDS = ["UNWATCH", "DISCARD", "EXEC x", "RESET"]
-
-
-def plain(answer: Any) -> Any:
-    """A reply in comparable form. Sets are sorted, because Redis orders them differently."""
-    if isinstance(answer, redis.ResponseError):
-        return f"-{answer}"
-    if isinstance(answer, list):
-        return sorted(map(plain, answer), key=str) if is_texts(answer) else [*map(plain, answer)]
-    return answer
-
-
-def is_texts(answer: list[Any]) -> bool:
-    return all(isinstance(one, str) for one in answer)
-
-
-class Talker:
-    """One connection. It returns errors as replies, and nil as None."""
-
-    def __init__(self, port: int) -> None:
-        self.line = redis.Connection("127.0.0.1", port, socket_timeout=20, decode_responses=True)
-
-    def ask(self, command: str) -> Any:
-        self.line.send_command(*command.split())
-        try:
-            return plain(self.line.read_response())
-        except redis.ResponseError as error:
-            return plain(error)
-
-    def close(self) -> None:
-        self.line.disconnect()
-
-
-@contextmanager
-def talkers(port: int, count: int) -> Iterator[list[Talker]]:
-    with ExitStack() as stack:
-        made = [Talker(port) for _ in range(count)]
-        for one in made:
-            stack.callback(one.close)
-        yield made
 
 
 def scene(dice: random.Random, steps: int, clients: int) -> Iterator[tuple[int, str]]:

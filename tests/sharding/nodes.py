@@ -1,15 +1,17 @@
 """Real nodes in several groups."""
 
 import contextlib
+import socket
 import subprocess
 import sys
 
 import redis
 
 from pyraft_fast._routing import slot_of
-from tests.process.cluster import LOOPBACK, ROOT, Cluster, eventually
+from tests.process.cluster import GIVEN, LOOPBACK, ROOT, Cluster, eventually, free_port
 
 UNFINISHED = ("queued", "copying", "frozen")
+KEYS = [f"key{number}" for number in range(30)]
 
 
 def ask(node, *words, **options):
@@ -109,3 +111,18 @@ def groups(folder, count, *flags, size=1, **options):
     finally:
         for group in made.groups:
             group.cleanup()
+
+
+def free_ports(count):
+    """The first of `count` consecutive free ports."""
+    while True:
+        first = free_port()
+        rest = range(first + 2, first + count)
+        try:
+            for port in rest:
+                socket.create_server(("127.0.0.1", port)).close()
+        except OSError:
+            continue
+        if GIVEN.isdisjoint(rest):
+            GIVEN.update(rest)
+            return first

@@ -13,7 +13,7 @@ from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.data.codes import STREAM, freeze
 from pyraft_fast.worker.data.stream_codes import shift_times
 from pyraft_fast.worker.spec import SPECS
-from tests.sharding.test_moves import moving  # noqa: F401
+from tests.sharding.moves import moving as moving
 
 AHEAD_MS = 499_000  # the target's clock
 # A capital letter is a key of that type, @ a member, and # a small number.
@@ -37,7 +37,7 @@ COPIED = ["del H", "rename L L", "pexpire S 3", "sunionstore S S S", "copy Z Z r
 
 
 @pytest.fixture
-def groups(moving, monkeypatch):  # noqa: F811
+def groups(moving, monkeypatch):
     for group in moving:
         group.store.agree(Agreement(edits.LEVEL))
     moving[0].router.touched = edits.Editor()

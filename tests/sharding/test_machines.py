@@ -11,8 +11,7 @@ import redis
 
 from pyraft_fast.client import Client
 from tests.process.cluster import Node, eventually
-from tests.sharding.nodes import ask, tool
-from tests.sharding.test_operating import KEYS, free_ports
+from tests.sharding.nodes import KEYS, ask, free_ports, tool
 
 pytestmark = pytest.mark.process
 

@@ -11,12 +11,11 @@ import redis
 from pyraft_fast.client import Client
 from pyraft_fast.errors import Moved
 from tests.certificates import Authority
-from tests.process.cluster import GIVEN, Node, alive, children_of, eventually, free_port
-from tests.sharding.nodes import ask, groups, tool
+from tests.process.cluster import Node, alive, children_of, eventually
+from tests.sharding.nodes import KEYS, ask, free_ports, groups, tool
 
 pytestmark = pytest.mark.process
 
-KEYS = [f"key{number}" for number in range(30)]
 PROGRAM = """
 from pyraft_fast import Machine, raft, write
 
@@ -30,21 +29,6 @@ class Tally(Machine):
 
 raise SystemExit(raft.make_default_node(machines=[Tally]).run())
 """
-
-
-def free_ports(count):
-    """The first of `count` consecutive free ports."""
-    while True:
-        first = free_port()
-        rest = range(first + 2, first + count)
-        try:
-            for port in rest:
-                socket.create_server(("127.0.0.1", port)).close()
-        except OSError:
-            continue
-        if GIVEN.isdisjoint(rest):
-            GIVEN.update(rest)
-            return first
 
 
 def metrics(port):

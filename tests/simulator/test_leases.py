@@ -13,8 +13,7 @@ from pyraft_fast.ready import Locks
 from pyraft_fast.testing.programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 from tests.simulator import machine as simulated
-from tests.simulator.test_migrations import call
-from tests.simulator.test_scenarios import Scene
+from tests.simulator.scene import Scene, call
 
 LEASE, OUTAGE = 3, 4
 

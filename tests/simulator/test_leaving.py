@@ -13,7 +13,7 @@ import pytest
 from pyraft_fast.serving.replica import shard
 from tests.samples import sample
 from tests.simulator.machine import Machine
-from tests.simulator.test_scenarios import Scene
+from tests.simulator.scene import Scene
 
 WRITES = 100
 SMALL = {

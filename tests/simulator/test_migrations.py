@@ -13,14 +13,13 @@ from pyraft_fast.errors import Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines.commands import Machines
 from pyraft_fast.machines.versions import driver, migration
-from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.replica.shard import Shard
 from pyraft_fast.testing.programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 from tests.machines.seats import EURO, RELEASES
 from tests.samples import sample
 from tests.simulator import machine as simulated
-from tests.simulator.test_scenarios import Scene
+from tests.simulator.scene import Scene, call
 
 SEATS = 60
 
@@ -46,12 +45,6 @@ def small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(driver, "FIRST_ITEMS", 1)
     monkeypatch.setattr(driver.Driver, "_fork", rehearse_here)
     monkeypatch.setattr(Shard, "save_copy", lambda self, saved, _: self.saving.want(saved, None))
-
-
-def call(node: simulated.Machine, *words: Any) -> Future:
-    future = Future(words)
-    node.serving.soon(node.service.call, Call([*words], 0, future))
-    return future
 
 
 def entry(node: simulated.Machine) -> Any:

@@ -6,13 +6,13 @@ import os
 import subprocess
 import sys
 from itertools import product
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from pyraft_fast.errors import InvariantError, StorageError
 from pyraft_fast.storage.disk import OsDisk
+from tests import ROOT
 from tests.samples import IS_LONG
 from tests.simulator import Options, Violation, checks, clients, simulate
 from tests.simulator.consumers import Consumers
@@ -25,7 +25,6 @@ from tests.simulator.shape import Shape
 from tests.simulator.system import SimPen
 from tests.simulator.watchers import Watchers
 
-ROOT = Path(__file__).resolve().parents[2]
 SEEDS = 200 if IS_LONG else 15
 CRASHES = {
     *map(" ".join, product(("power loss", "kill"), PHASES, ("write", "sync"))),

@@ -7,7 +7,7 @@ import pytest
 from pyraft_fast.future import Future
 from pyraft_fast.serving.clients.calls import Call
 from tests.simulator.machine import Machine
-from tests.simulator.test_scenarios import Scene
+from tests.simulator.scene import Scene
 
 
 def write(scene: Scene, count: int) -> None:

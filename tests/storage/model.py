@@ -8,6 +8,7 @@ from random import Random
 from pyraft_fast._entry import KIND_COMMANDS, KIND_CONFIG, seal
 from pyraft_fast.consensus.wal import Wal
 from pyraft_fast.storage.segments import HardState, Recovered
+from pyraft_fast.storage.snapshot import Meta
 from tests.simulator.disk import FakeDisk
 
 FOLDER = "/d"
@@ -139,3 +140,7 @@ def fill(driver: Driver, count: int, term: int = 1, size: int = 100) -> None:
         data = bytes([index % 255 + 1]) * size
         driver.append(HardState(term, NID, 0), [record(index, term, data)], index)
     driver.sync()
+
+
+def meta(index: int = 40, keys: int = 6) -> Meta:
+    return Meta(7, index, 3, 1_700_000_000_123, b"members", {9: (2, 5), 4: (1, 0)}, keys)

@@ -21,11 +21,12 @@ from pyraft_fast.errors import (
 )
 from pyraft_fast.limits import NESTING_MAX, SNAPSHOT_CHUNK_BYTES
 from pyraft_fast.storage import names, snapshot
-from pyraft_fast.storage.snapshot import Item, Keyed, Meta, PartialSnapshot
+from pyraft_fast.storage.snapshot import Item, Keyed, PartialSnapshot
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.types import RedisSet
 from tests.simulator.disk import FakeDisk
 from tests.simulator.loop import PowerLoss
+from tests.storage.model import meta
 
 FOLDER = "/d"
 NID = "a_b"
@@ -37,10 +38,6 @@ ITEMS = [
     (b"raw key", 1, (1 << 63) - 1, None),
     ("", 1, "", None),
 ]
-
-
-def meta(index: int = 40, keys: int = 6) -> Meta:
-    return Meta(7, index, 3, 1_700_000_000_123, b"members", {9: (2, 5), 4: (1, 0)}, keys)
 
 
 def put(disk: FakeDisk, index: int = 40, items: list[tuple[object, ...]] = ITEMS) -> str:

@@ -18,7 +18,7 @@ from pyraft_fast.errors import ConfigError
 from pyraft_fast.testing import Cluster, Fails, commands, fuzz
 from pyraft_fast.testing.steps import Step, code_of
 from pyraft_fast.testing.values import values_of
-from tests.machines.test_attributes import Library
+from tests.machines.library import Library
 from tests.testing.impure import Open
 from tests.testing.mistakes import Mistakes
 from tests.testing.shop import Broken, Kind, Leaking, Line, Queue, Shop

@@ -2,22 +2,13 @@
 
 from __future__ import annotations
 
-import re
-from pathlib import Path
-
 import pytest
 
 from pyraft_fast.testing import Cluster, fuzz
+from tests.manual import blocks
 
 pytest_plugins = ["pytester"]
-DOCS = Path(__file__).resolve().parents[2] / "docs"
 assert Cluster and fuzz  # import them once, not in each nested pytest run
-
-
-def blocks(page: str, kind: str) -> list[str]:
-    """The examples on a page, without their trailing comments."""
-    found = re.findall(rf"```{kind}\n(.*?)```", (DOCS / page).read_text(), re.DOTALL)
-    return [re.sub(r" +#.*", "", text) for text in found]
 
 
 (ORDERS, *_) = blocks("machines.md", "python")

@@ -9,7 +9,9 @@ from pathlib import Path
 
 import pytest
 
-RULES = Path(__file__).resolve().parents[2] / "examples" / "monitoring" / "alerts.yml"
+from tests import ROOT
+
+RULES = ROOT / "examples" / "monitoring" / "alerts.yml"
 WELL, FALLS = "1x20", "1x4 0x15"
 # The series of one node, and the critical alert that they raise.
 CASES = {

@@ -9,7 +9,6 @@ import json
 import re
 import shutil
 import subprocess
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -19,8 +18,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from pyraft_fast.serving.process.observing import Usage
 from pyraft_fast.serving.replica.timing import Tally, Times
 from pyraft_fast.web.metrics import HISTOGRAM, MEASURES, expose
+from tests import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 EXAMPLES = ROOT / "examples" / "monitoring"
 PAGE = ROOT / "docs" / "metrics.md"
 WORDS = re.compile(r"\b(pyraft_\w+|up)\b")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgpack
+
 from pyraft_fast.errors import RaftException
 from pyraft_fast.protocol.replies import NIL_ARRAY
 from pyraft_fast.serving.clients import connection_commands  # noqa: F401  # known on each real node
@@ -110,3 +112,15 @@ def shown(value: Any) -> Any:
     if isinstance(value, (str, bytes, int, float, type(None))):
         return value
     return [shown(item) for item in value]
+
+
+def reloaded(node: FakeNode) -> FakeNode:
+    """A second node that got the first one's snapshot, through msgpack as on disk."""
+    twin = FakeNode(step_ms=node.step_ms)
+    twin.clock_ms, twin.index = node.clock_ms, node.index
+    twin.random.setstate(node.random.getstate())
+    for item in node.store.dump_items():
+        packed = msgpack.packb(item, unicode_errors="surrogateescape")
+        loaded = msgpack.unpackb(packed, unicode_errors="surrogateescape", strict_map_key=False)
+        twin.store.load_item(*loaded)
+    return twin

@@ -13,8 +13,8 @@ import pytest
 from pyraft_fast.worker.data.agreement import LEVEL, Agreement
 from tests.samples import sample
 from tests.worker.fake_node import FakeNode
-from tests.worker.test_differential import compared, of_redis, ours
-from tests.worker.test_events import Ear, Telling, heard_of, listen
+from tests.worker.redis_replies import compared, of_redis, ours
+from tests.worker.subscribers import Ear, Telling, heard_of, listen
 
 # K is a key, F a field or member, N a number, and T a time far ahead, in milliseconds.
 FIELDS = """

@@ -21,7 +21,8 @@ from pyraft_fast._resp import encode_command, encode_into
 from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.words import raw, text
 from tests.worker.fake_node import FakeNode
-from tests.worker.test_differential import FAMILIES, KEYS, MEMBERS, UNORDERED, Command, Dealer
+from tests.worker.random_commands import FAMILIES, KEYS, MEMBERS, Command, Dealer
+from tests.worker.redis_replies import UNORDERED
 
 TURNS = 900
 NUMBERS = (

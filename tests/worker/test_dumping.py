@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 
 from pyraft_fast._entry import packb
-from pyraft_fast._rdb import crc64
 from pyraft_fast.errors import CommandError
 from pyraft_fast.rdb.writing import FORMS, length
 from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast.worker.words import raw, text
 from tests.twins.rdb_twin import encode_listpack
+from tests.worker.dumps import EDGES, sealed, words_of
 from tests.worker.fake_node import START_MS, FakeNode, shown
 
 # redis-server settings that choose a value's encoding: the defaults, nothing packed, all packed.
@@ -36,13 +36,6 @@ PACKED = {
     "list-max-listpack-size": 10_000, "list-compress-depth": 1,
     "stream-node-max-entries": 10_000,
 }  # fmt: skip
-EDGES = [
-    "", "0", "12", "13", "127", "128", "-1", "-4096", "4095", "4096", "-4097", "32767", "-32768",
-    "32768", "8388607", "-8388608", "8388608", "2147483647", "-2147483648", "2147483648",
-    "9223372036854775807", "-9223372036854775808", "9223372036854775808", "007", "1.5",
-    "x" * 63, "x" * 64, "ab" * 60, "y" * 4095, "z" * 4096, "abc" * 7000, "\u00fc\U0001f600",
-    text(bytes(range(256))), text(b"\xff\x00"),
-]  # fmt: skip
 
 
 @pytest.fixture
@@ -50,14 +43,6 @@ def ours() -> FakeNode:
     node = FakeNode()
     node.store.agree(Agreement(level=2))
     return node
-
-
-def words_of(dice: random.Random, count: int) -> list[str]:
-    """Distinct strings, from integers of every width to text that compresses well."""
-    made = dict.fromkeys(dice.sample(EDGES, min(count, len(EDGES))))
-    while len(made) < count:
-        made[str(dice.randint(-(2 ** dice.randint(1, 62)), 2 ** dice.randint(1, 62)))] = None
-    return list(made)
 
 
 def fill(client: Any, dice: random.Random) -> None:
@@ -238,11 +223,6 @@ def test_options_and_errors_are_those_of_redis(ours: FakeNode, redis_client: Any
             reply = reply.partition(": it ")[0]  # our error also says what is wrong
         assert reply == expected, command[:1] + command[2:]
     redis_client.flushall()
-
-
-def sealed(data: bytes, version: int = 10) -> str:
-    data += version.to_bytes(2, "little")
-    return text(data + crc64(data).to_bytes(8, "little"))
 
 
 def test_deadlines_and_times_are_by_the_wall_clock(ours: FakeNode) -> None:

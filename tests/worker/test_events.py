@@ -9,65 +9,16 @@ import pytest
 from pyraft_fast.errors import RaftException
 from pyraft_fast.rdb.payload import dump_value
 from pyraft_fast.worker.data.agreement import Agreement
-from pyraft_fast.worker.notifications.channels import PATTERN, Message
 from pyraft_fast.worker.spec import SPECS, WRITE
 from pyraft_fast.worker.words import text
-from tests.worker.fake_node import FakeNode
-from tests.worker.test_differential import FAMILIES, Command, Dealer, of_redis
-from tests.worker.test_differential_data import FAMILIES as MORE
-from tests.worker.test_popping import popping
+from tests.worker.random_commands import FAMILIES, Command, Dealer, popping
+from tests.worker.random_data_commands import FAMILIES as MORE
+from tests.worker.redis_replies import of_redis
+from tests.worker.subscribers import Ear, Telling, heard_of, listen
 
 CALL = "return redis.pcall(unpack(ARGV))"
 VALUE = text(dump_value(("string", "v")))
 SILENT = {"tree", "pubsub", "scripting", "server", "cluster"}  # groups without events in Redis
-
-
-class Ear:
-    """Collects the messages that are published on a node."""
-
-    def __init__(self, node: FakeNode, pattern: str = "__key*") -> None:
-        self.heard: list[list[str]] = []
-        node.store.channels.join(self, PATTERN, pattern)
-
-    def hear(self, message: Message) -> None:
-        self.heard.append(list(message._words)[2:])
-
-    def take(self) -> list[list[str]]:
-        heard, self.heard = self.heard, []
-        return heard
-
-
-class Telling(FakeNode):
-    """A node that runs its writes as it would from the log."""
-
-    def ask(self, *words: Any) -> Any:
-        row = self.worker.table.resolve(words[0])
-        if row is None or not row.logged or not row.fits(len(words) - 1):
-            return super().ask(*words)
-        self.store.begin(self.clock_ms)
-        try:
-            return self.store.changes.observed(row, row.function)(self, list(words))
-        except RaftException as error:
-            return error
-
-
-def listen(pubsub: Any) -> None:
-    """Subscribe, and await both confirmations: a PUBLISH on another connection could overtake."""
-    pubsub.psubscribe("__key*")
-    pubsub.subscribe("end")
-    assert [pubsub.parse_response()[0] for _ in range(2)] == [b"psubscribe", b"subscribe"]
-
-
-def heard_of(pubsub: Any, client: Any) -> list[list[str]]:
-    """All messages from redis-server so far."""
-    client.publish("end", "")
-    heard = []
-    while True:
-        message = pubsub.get_message(timeout=5) or {"channel": b""}  # nothing yet
-        if message["channel"] == b"end":
-            return heard
-        if message["channel"]:
-            heard.append([text(message["channel"]), text(message["data"])])
 
 
 @pytest.mark.parametrize("family", [*FAMILIES, *MORE, popping, None])

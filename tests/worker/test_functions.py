@@ -17,7 +17,8 @@ from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.lua.engine import FLAGS
 from pyraft_fast.worker.words import text
 from tests.worker.fake_node import FakeNode, shown
-from tests.worker.test_differential import Command, of_redis
+from tests.worker.random_commands import Command
+from tests.worker.redis_replies import of_redis
 
 HEAD = "#!lua name=lib\n"
 PLACE = re.compile(r" script: \w+, on @user_\w+:\d+.")  # unknown after `return f()`

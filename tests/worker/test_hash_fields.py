@@ -22,7 +22,7 @@ from pyraft_fast.worker.data.keeping import writing
 from pyraft_fast.worker.spec import SPECS
 from pyraft_fast.worker.words import text
 from tests.worker.fake_node import START_MS, FakeNode, shown
-from tests.worker.test_events import Ear, Telling
+from tests.worker.subscribers import Ear, Telling
 
 DATE_MS = START_MS + 5000
 

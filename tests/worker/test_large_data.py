@@ -17,7 +17,7 @@ from pyraft_fast.worker.commands import picks
 from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.words import raw, text
 from tests.worker.fake_node import START_MS, FakeNode
-from tests.worker.test_differential_data import of_redis, ours
+from tests.worker.redis_replies import of_redis, ours
 
 STRINGS = {
     "binary": lambda size: text(Random(size).randbytes(size)),

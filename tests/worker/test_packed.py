@@ -21,8 +21,8 @@ from pyraft_fast.worker.data.watches import Watch
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
 from tests.samples import sample
 from tests.worker.fake_node import FakeNode, shown
-from tests.worker.test_differential import FAMILIES, KEYS, Command, Dealer
-from tests.worker.test_differential_data import FAMILIES as MORE
+from tests.worker.random_commands import FAMILIES, KEYS, Command, Dealer
+from tests.worker.random_data_commands import FAMILIES as MORE
 
 ALL, NONE = 0, -1  # how many collections stay unpacked; NONE: nothing is ever packed
 EMOJI = "\U0001f600"

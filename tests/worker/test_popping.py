@@ -7,26 +7,8 @@ from typing import Any
 import pytest
 
 from tests.worker.fake_node import FakeNode
-from tests.worker.test_differential import Command, Dealer, lists, numeric, of_redis, ours, zsets
-
-
-def popping(d: Dealer) -> Command:
-    k, count = d.key, d.maybe(["COUNT", d.count()], ["x"])
-    seconds = d.pick("0.001", "0.001", "0.001", "-1", "x")  # Redis calls 1e99 negative
-    keys = d.some(k)
-    many = [d.pick(str(len(keys)), str(len(keys)), "0", "x", "9"), *keys]
-    ends, scores = d.pick("LEFT", "right", "x"), d.pick("MIN", "max", "x")
-    return d.dice.choice(
-        [
-            lambda: [d.pick("blpop", "brpop", "bzpopmin", "bzpopmax"), *keys, seconds],
-            lambda: ["blmove", k(), k(), ends, d.pick("left", "RIGHT"), seconds],
-            lambda: ["brpoplpush", k(), k(), seconds],
-            lambda: ["lmpop", *many, ends, *count],
-            lambda: ["zmpop", *many, scores, *count],
-            lambda: ["blmpop", seconds, *many, ends, *count],
-            lambda: ["bzmpop", seconds, *many, scores, *count],
-        ]
-    )()
+from tests.worker.random_commands import Dealer, lists, popping, zsets
+from tests.worker.redis_replies import numeric, of_redis, ours
 
 
 def deep(reply: Any) -> Any:

@@ -12,10 +12,11 @@ from pyraft_fast.ready import Queue
 from pyraft_fast.serving.clients import connection_commands  # the last module with commands
 from pyraft_fast.worker.spec import SPECS, CommandSpec, Source
 from pyraft_fast.worker.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
+from tests import ROOT
 from tests.serving.rows_of import rows_of
 from tests.worker.fake_node import FakeNode
 
-PAGE = Path(__file__).parents[2] / "docs" / "commands.md"
+PAGE = ROOT / "docs" / "commands.md"
 ONE = Keys(1, 1, 1)
 
 

@@ -7,10 +7,8 @@ import os
 import random
 import subprocess
 import sys
-from pathlib import Path
 from typing import Any
 
-import msgpack
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -22,22 +20,9 @@ from pyraft_fast.worker.data.keeping import writing
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.data.watches import Watch
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
-from tests.worker.fake_node import FakeNode, shown
-from tests.worker.test_differential import FAMILIES, Dealer
-
-ROOT = Path(__file__).parents[2]
-
-
-def reloaded(node: FakeNode) -> FakeNode:
-    """A second node that got the first one's snapshot, through msgpack as on disk."""
-    twin = FakeNode(step_ms=node.step_ms)
-    twin.clock_ms, twin.index = node.clock_ms, node.index
-    twin.random.setstate(node.random.getstate())
-    for item in node.store.dump_items():
-        packed = msgpack.packb(item, unicode_errors="surrogateescape")
-        loaded = msgpack.unpackb(packed, unicode_errors="surrogateescape", strict_map_key=False)
-        twin.store.load_item(*loaded)
-    return twin
+from tests import ROOT
+from tests.worker.fake_node import FakeNode, reloaded, shown
+from tests.worker.random_commands import FAMILIES, Dealer
 
 
 def test_due_keys_go_by_the_log_and_hide_in_reads() -> None:
@@ -318,7 +303,7 @@ def test_a_node_from_a_snapshot_goes_on_alike(seed: int, turns: int) -> None:
 
 SCRIPT = """
 import json
-from tests.worker.test_differential import FAMILIES, Dealer
+from tests.worker.random_commands import FAMILIES, Dealer
 from tests.worker.fake_node import FakeNode, shown
 dealer, node, replies = Dealer(7), FakeNode(step_ms=500), []
 for turn in range(3000):

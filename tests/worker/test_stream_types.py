@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from tests.worker.fake_node import FakeNode
-from tests.worker.test_differential import FAMILIES, KEYS, Dealer, compared, of_redis, ours
+from tests.worker.random_commands import FAMILIES, KEYS, Dealer
+from tests.worker.redis_replies import compared, of_redis, ours
 
 
 def test_commands_for_other_types_refuse_a_stream(redis_client: Any) -> None:

@@ -11,9 +11,8 @@ from pyraft_fast._digest import digest
 from pyraft_fast._resp import ReplyParser, encode, encode_command
 from pyraft_fast.errors import ReplyError
 from pyraft_fast.worker.waiting import Wait
-from tests.worker.fake_node import START_MS, FakeNode, shown
-from tests.worker.test_differential import Command, Dealer
-from tests.worker.test_store import reloaded
+from tests.worker.fake_node import START_MS, FakeNode, reloaded, shown
+from tests.worker.random_commands import Command, Dealer
 
 KEYS = ["s", "t", "u"]
 NUMBERS = ["0", "1", "2", "5", "-1", "x", "100"]

@@ -1,0 +1,9 @@
+"""The versions of redis-py that are tested, and where they are installed."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+CLIENTS = Path(sys.prefix) / "clients"
+VERSIONS = ("3.4.1", "5", "7", "8")

@@ -1,0 +1,16 @@
+"""Tells a fake node that it was removed from its cluster."""
+
+from __future__ import annotations
+
+from pyraft_fast.link.pipe import RoleFact
+from tests.serving.fake import FakeNode
+
+OUT = RoleFact("removed", 3, "", "", False)
+REFUSED = (
+    "-CLUSTERDOWN this node was removed from the cluster; the command was not executed, ask "
+    "another node"
+)
+
+
+def leave(node: FakeNode) -> None:
+    node.in_loop(lambda: node.consensus().events.role(OUT))
