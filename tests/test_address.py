@@ -131,7 +131,7 @@ def test_no_ensemble_is_an_empty_one_but_an_empty_text_is_refused() -> None:
             parse_ensemble(text)
 
 
-def test_a_member_list_without_the_node_itself() -> None:
+def test_the_other_members_exclude_the_node_itself() -> None:
     given = {"1": "h:5010", "2": "h:5020", "__TEMP_h:5030__": "h:5030", "4": "h:5010"}
     assert other_members(given, "1", "h:5010") == {"2": "h:5020", "__TEMP_h:5030__": "h:5030"}
     assert other_members(None, "1", "h:5010") == {}
@@ -140,7 +140,7 @@ def test_a_member_list_without_the_node_itself() -> None:
 @pytest.mark.parametrize(
     "given", [["h:5020"], "2/h:5020", {2: "h:5020"}, {"2": 5020}, {"2": "h"}, {"a b": "h:5020"}]
 )
-def test_what_is_no_member_list_is_named(given: Any) -> None:
+def test_a_malformed_member_list_is_named(given: Any) -> None:
     with pytest.raises(ConfigError, match=r"5020|address 'h'|node id"):
         other_members(given, "1", "h:5010")
 

@@ -84,7 +84,7 @@ def test_nothing_is_found_that_is_not_there(case: st.DataObject) -> None:
     found_and_missed(data, names)
 
 
-def test_an_object_s_own_dict_is_left_alone() -> None:
+def test_the_attribute_dict_of_an_object_is_left_alone() -> None:
     class Thing:
         def __init__(self) -> None:
             self.name = ["value"]
@@ -127,7 +127,7 @@ def test_a_finalizer_may_empty_the_dict_in_the_midst() -> None:
         gc.set_threshold(*old)
 
 
-def test_hashes_small_and_large_answer_as_ever(tmp_path: Path) -> None:
+def test_prefetching_does_not_change_the_replies_of_hashes(tmp_path: Path) -> None:
     """The commands share one pipeline, so that their keys are looked up ahead."""
     rng = random.Random(5)
     hashes: dict[str, dict[str, str]] = {

@@ -43,7 +43,7 @@ REPLACED: Final = (  # tests that lower limits or replace parts
     "tests/worker/test_scripts.py::test_a_text_is_compiled_alike_whatever_ran_before",
     "tests/worker/test_scripts.py::test_the_oldest_scripts_make_room",
     "tests/worker/test_store.py::test_a_program_finds_no_due_keys_that_came_from_another_database",
-    "tests/worker/test_store.py::test_keys_that_end_together_go_a_few_at_a_time",
+    "tests/worker/test_store.py::test_keys_that_expire_together_are_removed_a_few_at_a_time",
 )
 REPEATED: Final = {  # tests that start nodes as processes already run them compiled
     "core": ["tests/core"],
@@ -81,7 +81,7 @@ def test_nodes_run_what_is_compiled() -> None:
     assert all(file.endswith(".so") for file in files), files
 
 
-def test_what_is_compiled_is_not_older_than_its_source() -> None:
+def test_compiled_modules_are_not_older_than_their_sources() -> None:
     built = min(path.stat().st_mtime for path in (ROOT / "pyraft_fast").glob(f"_*__mypyc{SUFFIX}"))
     folders = {path.parent for path in SOURCES}
     known = [path for folder in folders for path in folder.glob("*.py")]  # constants are inlined
@@ -157,7 +157,7 @@ def test_sources_get_packed_values_as_compiled_handlers_do() -> None:
 
 @pytest.mark.timeout(1300)
 @pytest.mark.parametrize("part", PARTS)
-def test_it_passes_the_tests_of_its_sources(part: str) -> None:
+def test_compiled_modules_pass_the_tests_of_their_sources(part: str) -> None:
     choice = [f"--deselect={test}" for test in REPLACED]
     choice += [] if IS_LONG else ["--first-cases", "--every", "3"]
     done = run("-m", "pytest", "-q", "-p", "no:cacheprovider", *PARTS[part], *choice)
@@ -165,7 +165,7 @@ def test_it_passes_the_tests_of_its_sources(part: str) -> None:
 
 
 @pytest.mark.timeout(1300)
-def test_it_does_in_the_simulator_what_its_sources_do() -> None:
+def test_compiled_modules_match_their_sources_in_the_simulator() -> None:
     """The runs match step for step, and every step is checked."""
     words = ("-m", "tests.simulator", "--first", "50000", "--seeds", str(SEEDS), "--jobs", "2")
     runs = [run(*words, **{tests.SHIPPED_SIZES: "1", tests.COMPILED: mode}) for mode in ("1", "")]

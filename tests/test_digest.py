@@ -93,7 +93,7 @@ def test_order_counts_where_there_is_one() -> None:
     assert digest(RedisSet(["a", "b"])) != digest(RedisSet(["b", "a"])), "SPOP goes by it"
 
 
-def test_what_a_snapshot_brings_back_has_the_same_digest() -> None:
+def test_a_value_has_the_same_digest_after_a_snapshot() -> None:
     for value in (
         "x", 5, 1.5, b"\xff", [1, (2, 3)], {"a": {"b": [None, True]}}, RedisList("abc"),
         RedisSet("abc"), SortedSet([("a", 1), ("b", 2.5)]), TreeNode(a="1", b=TreeNode()),
@@ -324,7 +324,7 @@ NOTHING = command(lambda store: None)
         lambda store: store.find("kept"),
     ],
 )
-def test_looking_changes_nothing(work: Callable[[Store], Any]) -> None:
+def test_reading_leaves_the_digest_unchanged(work: Callable[[Store], Any]) -> None:
     assert command(work) == NOTHING
 
 
@@ -344,7 +344,7 @@ def test_looking_changes_nothing(work: Callable[[Store], Any]) -> None:
         lambda store: store.data.copy()["list"].append(3),
     ],
 )
-def test_every_change_shows(work: Callable[[Store], Any]) -> None:
+def test_every_change_alters_the_digest(work: Callable[[Store], Any]) -> None:
     assert command(work) != NOTHING
     assert command(work) == command(work)
 
@@ -406,7 +406,7 @@ def test_a_noted_handler_is_logged_by_name_and_effect() -> None:
     assert digests[0] != digests[1] == digests[2], "an error counts by its type"
 
 
-def test_when_a_store_tidies_up_does_not_count() -> None:
+def test_rebuilding_the_heap_of_deadlines_does_not_alter_the_digest() -> None:
     """Each node decides on its own when to rebuild its grown heap of deadlines."""
 
     def refreshed(earlier: int) -> int:
@@ -421,7 +421,7 @@ def test_when_a_store_tidies_up_does_not_count() -> None:
     assert len(digests) == 1
 
 
-def test_what_other_threads_look_at_does_not_count() -> None:
+def test_accesses_from_other_threads_do_not_alter_the_digest() -> None:
     """A handler that writes a line to a file releases the GIL."""
     store = Store()
     store.data.update(dict.fromkeys(range(5000), "x"), list=[1])

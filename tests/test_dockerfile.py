@@ -14,7 +14,7 @@ from tests import ROOT
 from tests.deployment import steps
 
 
-def test_two_slim_stages_and_a_non_root_user_with_a_volume() -> None:
+def test_the_image_has_two_slim_stages_a_non_root_user_and_a_volume() -> None:
     kinds = [kind for kind, _ in steps()]
     bases = [rest for kind, rest in steps() if kind == "FROM"]
     assert len(bases) == 2
@@ -47,7 +47,7 @@ def test_another_container_with_the_same_volume_is_the_same_node() -> None:
     assert words[words.index("-i") + 1] == "1"
 
 
-def test_what_is_copied_is_not_hidden_by_dockerignore() -> None:
+def test_copied_files_are_not_hidden_by_dockerignore() -> None:
     allowed = {
         line[1:] for line in (ROOT / ".dockerignore").read_text().split() if line.startswith("!")
     }

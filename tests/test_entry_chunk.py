@@ -49,7 +49,7 @@ def state(items: Iterable[Any]) -> list[Any]:
 
 @settings(deadline=None)
 @given(st.lists(ITEMS, min_size=1, max_size=30))
-def test_a_store_has_the_same_in_the_end(items: list[Any]) -> None:
+def test_grouped_and_single_items_load_into_the_same_store(items: list[Any]) -> None:
     count, payload = Chunks(items, SNAPSHOT_CHUNK_BYTES).take()
     assert count == len(items)
     assert state(Items(payload, TEXT)) == state(Items(payload)) == state(unpackb(payload))
@@ -57,7 +57,7 @@ def test_a_store_has_the_same_in_the_end(items: list[Any]) -> None:
 
 @settings(deadline=None, max_examples=examples(1000))
 @given(st.lists(ITEMS, min_size=1, max_size=4), st.randoms(use_true_random=False))
-def test_wrong_bytes_are_taken_for_what_they_are(items: list[Any], dice: Random) -> None:
+def test_damaged_chunks_are_read_as_by_the_general_decoder(items: list[Any], dice: Random) -> None:
     damaged = bytearray(Chunks(items, SNAPSHOT_CHUNK_BYTES).take()[1])
     for _ in range(dice.randint(1, 3)):
         damaged[dice.randrange(len(damaged))] = dice.randrange(256)
@@ -81,13 +81,13 @@ def test_neighbours_come_together_up_to_a_bound() -> None:
 
 
 @pytest.mark.parametrize("code", [-1, 0x94, 0xC4, 2**31 - 1])
-def test_no_other_number_is_a_code(code: int) -> None:
+def test_items_with_another_type_code_are_not_grouped(code: int) -> None:
     _, payload = Chunks([("key", TEXT, "x", None)], SNAPSHOT_CHUNK_BYTES).take()
     assert list(Items(payload, code)) == unpackb(payload)
 
 
 @pytest.mark.parametrize("size", [0, 31, 32, 255, 256, 65535, 65536, 2**20])
-def test_keys_and_texts_of_every_length(size: int) -> None:
+def test_keys_and_texts_of_every_length_are_read_back(size: int) -> None:
     for text in ("x" * size, "é" * (size // 2)):
         _, payload = Chunks([(text, TEXT, text, None)], SNAPSHOT_CHUNK_BYTES).take()
         assert list(Items(payload, TEXT)) == [{text: text}]

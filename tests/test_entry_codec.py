@@ -114,7 +114,7 @@ def test_any_bytes_have_the_same_outcome_as_in_the_twin(data: bytes) -> None:
 
 
 @pytest.mark.parametrize("path", CORPUS, ids=lambda path: path.stem)
-def test_corpus_whole_cut_and_with_a_tail(path: Path, edge: Edge) -> None:
+def test_the_corpus_matches_the_twin_whole_cut_and_with_a_tail(path: Path, edge: Edge) -> None:
     data = path.read_bytes()
     judge = judge_records if path.stem.startswith("record") else judge_values
     for cut in range(len(data) + 1):
@@ -123,18 +123,18 @@ def test_corpus_whole_cut_and_with_a_tail(path: Path, edge: Edge) -> None:
         judge(data + tail, edge)
 
 
-def test_corpus_is_there() -> None:
+def test_the_corpus_is_not_empty() -> None:
     assert len(CORPUS) >= 12
 
 
-def test_a_short_run_of_the_fuzzer(edge: Edge) -> None:
+def test_a_short_run_of_the_fuzzer_finds_nothing(edge: Edge) -> None:
     dice = Random(20240229)
     for _ in range(4000):
         one_input(dice, edge)
 
 
 @pytest.mark.parametrize("size", [0, 1, 31, 32, 255, 256, 65535, 65536, 100_000])
-def test_lengths_around_every_form(size: int) -> None:
+def test_lengths_at_every_format_boundary_match_msgpack(size: int) -> None:
     for value in (
         "x" * size,
         "é" * size,
@@ -233,7 +233,7 @@ def test_depth_is_bounded_both_ways(kind: str) -> None:
         packb(itself)
 
 
-def test_lists_in_other_clothes() -> None:
+def test_tuples_and_deques_are_encoded_as_lists() -> None:
     for value in ((1, "a"), deque([1, "a"]), Shelf(1, "a")):
         assert packb(value) == packb([1, "a"]) == entry_twin.packb(value)
     assert unpackb(packb([(1,), deque(), Shelf()])) == [[1], [], []]
@@ -265,7 +265,7 @@ def test_subclasses_are_their_base() -> None:
         (1j, "complex cannot"),
     ],
 )
-def test_what_the_log_cannot_hold_is_named(value: Any, why: str) -> None:
+def test_a_value_that_the_log_cannot_hold_is_named(value: Any, why: str) -> None:
     with pytest.raises(CommandError, match=why) as fast:
         packb(value)
     with pytest.raises(CommandError) as slow:

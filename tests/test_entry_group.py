@@ -48,13 +48,13 @@ def test_checks_agree_with_the_twin(indexes: list[int], last: int, commit: int) 
     assert outcome(check_records, records, last, commit) == want
 
 
-def test_a_short_run_of_the_fuzzer() -> None:
+def test_a_short_run_of_the_fuzzer_finds_nothing() -> None:
     dice = Random(3)
     for number in range(500):
         assert difference(dice) == "", number
 
 
-def test_one_byte_less_than_blank_at_every_place_of_a_sector() -> None:
+def test_a_nearly_blank_sector_is_sealed_as_by_the_twin() -> None:
     for offset in range(0, 520, 8):
         for at in (0, 1, 254, 255, 256, 257, 511):
             payload = bytearray(700)
@@ -63,7 +63,7 @@ def test_one_byte_less_than_blank_at_every_place_of_a_sector() -> None:
             assert seal_group(*args) == group_twin.seal_group(*args)
 
 
-def test_what_a_group_begins_and_ends_with() -> None:
+def test_the_check_returns_the_first_index_and_last_term_of_a_group() -> None:
     assert check_records([], 9, 4) == (10, 0)
     assert check_records([record(10), record(11, term=6)], 9, 4) == (10, 6)
     assert check_records((record(5),), 9, 4) == (5, 4)
@@ -81,12 +81,12 @@ def test_what_a_group_begins_and_ends_with() -> None:
     ],
     ids=["gap", "committed", "twice", "gap inside", "cut", "tail"],
 )
-def test_what_replay_would_refuse_is_not_written(records: list[bytes]) -> None:
+def test_records_that_replay_would_refuse_are_not_written(records: list[bytes]) -> None:
     with pytest.raises(InvariantError, match=r"ascend by one|is whole"):
         check_records(records, 9, 4)
 
 
-def test_what_is_no_record_is_refused() -> None:
+def test_a_malformed_record_is_refused() -> None:
     with pytest.raises(ProtocolError):
         check_records([b"x" * 63], 0, 0)
     for bad in ([None], ["text"], [bytearray(64)]):
@@ -96,7 +96,7 @@ def test_what_is_no_record_is_refused() -> None:
             seal_group(bad, *PLACE)  # type: ignore[arg-type]
 
 
-def test_numbers_and_votes_that_do_not_fit() -> None:
+def test_numbers_and_votes_that_do_not_fit_are_refused() -> None:
     for at in (0, 1, 2, 3, 4, 5, 7):
         for number in (-1, 2**64):
             with pytest.raises(OverflowError):

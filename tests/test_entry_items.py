@@ -84,7 +84,7 @@ def test_any_items_agree_with_the_twin(items: list[Any], bytes_max: int) -> None
     agree(items, bytes_max)
 
 
-def test_a_short_run_of_the_fuzzer() -> None:
+def test_a_short_run_of_the_fuzzer_finds_nothing() -> None:
     dice = Random(3)
     for number in range(500):
         assert difference(dice) == "", number
@@ -95,7 +95,7 @@ def test_no_items_make_no_chunk() -> None:
     assert [chunks.take() for _ in range(3)] == [(0, b"")] * 3
 
 
-def test_where_a_chunk_ends() -> None:
+def test_a_chunk_holds_as_many_items_as_fit() -> None:
     one = len(items_twin.encode("k", 1, "v", None))
     items = [("k", 1, "v", None)] * 6
     for bytes_max in range(5 + 3 * one + 2):
@@ -107,7 +107,7 @@ def test_where_a_chunk_ends() -> None:
 
 
 @pytest.mark.parametrize("size", [0, 31, 32, 255, 256, 65535, 65536, 2**20, 3 * 2**20])
-def test_values_and_keys_of_every_length(size: int) -> None:
+def test_values_and_keys_of_every_length_agree_with_the_twin(size: int) -> None:
     for text in ("x" * size, "é" * (size // 2), b"x" * size, ["x" * size], ("x" * size, {})):
         items = [("a", 1, "b", None), ("k", 1, text, 5), ("c", 1, "d", None), (text, 1, text, 1)]
         agree([*items, *items], SNAPSHOT_CHUNK_BYTES)
@@ -152,7 +152,7 @@ def test_the_cause_is_kept() -> None:
     assert type(raised.value.__cause__) is CommandError
 
 
-def test_the_largest_items() -> None:
+def test_an_item_past_the_largest_size_is_split() -> None:
     around = len(items_twin.encode("k", 1, b"", None)) + 2 * 3  # five-byte bin headers, not two
     largest = ITEM_BYTES_MAX - around
     tail = ("t", 1, "", None)
@@ -255,7 +255,7 @@ def test_a_container_that_changes_between_its_parts_is_noticed() -> None:
                 chunks.take()
 
 
-def test_nothing_of_a_long_value_is_kept() -> None:
+def test_encoding_a_long_value_leaks_no_references() -> None:
     key, element, due = "a key " + str(id(gc)), "element " + str(id(gc)), 10**9 + id(gc)
     watched = [key, element, due]
     before = [sys.getrefcount(one) for one in watched]
@@ -290,7 +290,7 @@ def test_memory_is_bounded_by_a_part_and_an_element() -> None:
     assert max(counts) < 12
 
 
-def test_what_the_iterable_raises_comes_through() -> None:
+def test_an_exception_of_the_iterable_reaches_the_caller() -> None:
     def items(error: BaseException) -> Iterator[Any]:
         yield "k", 1, "v", None
         raise error
@@ -317,7 +317,7 @@ def test_a_stop_inside_an_item_is_not_the_end() -> None:
         Chunks([("k", 1, "v", None), ("k", 1, Odd(), None)], 100).take()
 
 
-def test_items_that_are_none_are_refused() -> None:
+def test_malformed_items_are_refused() -> None:
     for bad in (5, None, (), ("k", 1, "v"), ("k", 1, "v", None, 5)):
         with pytest.raises((TypeError, ValueError)):
             Chunks([bad], 100).take()  # type: ignore[list-item]
@@ -358,7 +358,7 @@ def test_items_are_taken_as_they_are_needed() -> None:
         assert len(drawn) == min(number + 2, 10)
 
 
-def test_nothing_is_kept() -> None:
+def test_encoding_leaks_no_references() -> None:
     key, value = "some key " + str(id(gc)), ["some", "value"]
     before = sys.getrefcount(key), sys.getrefcount(value)
     for _ in range(50):
@@ -392,7 +392,7 @@ def test_dicts_agree_with_the_twin(
     agree(Keyed(texts, dict.fromkeys(list(texts)[1:-1], 1 << 40)), bytes_max)
 
 
-def test_texts_of_every_length_in_dicts() -> None:
+def test_texts_of_every_length_in_dicts_agree_with_the_twin() -> None:
     sizes = (0, 31, 32, 255, 256, 65535, 65536, 2**20, 2**20 + 1, 3 * 2**20)
     data = {"first": "x"} | {f"{size}": "x" * size for size in sizes}
     data |= {"x" * size: "x" for size in sizes} | {"é": "é", "\udcff": "\udcff", "last": ""}
@@ -440,7 +440,7 @@ def test_dicts_of_another_kind_are_refused() -> None:
             Chunks((), 100, data, deadlines, Keyed({}, {}).freeze)  # type: ignore[arg-type]
 
 
-def test_nothing_of_dicts_is_kept() -> None:
+def test_encoding_dicts_leaks_no_references() -> None:
     key, text, value, due = "a key " + str(id(gc)), "text " + str(id(gc)), ["a"], 10**9 + id(gc)
     watched = [key, text, value, due]
     data = {"first": "x", key: text, "value": value, "bad": {1}}

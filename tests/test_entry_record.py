@@ -46,7 +46,7 @@ def record_of(*commands: list[Any], index: int = 1) -> bytes:
 
 
 @pytest.mark.parametrize(("data", "want"), KNOWN_CHECKSUMS, ids=lambda value: str(value)[:12])
-def test_known_checksums_each_way(data: bytes, want: int) -> None:
+def test_each_implementation_gives_the_known_checksums(data: bytes, want: int) -> None:
     assert crc32c(data) == entry_twin.crc32c(data) == want
     assert _entry._crc32c_by("table", data) == want
     if _entry.CRC32C_HARDWARE:
@@ -70,7 +70,7 @@ def test_a_checksum_goes_on_behind_another(first: bytes, second: bytes) -> None:
     assert crc32c(second, crc32c(first)) == crc32c(first + second)
 
 
-def test_checksums_of_long_data() -> None:
+def test_checksums_of_long_data_agree() -> None:
     data = Random(1).randbytes(200_003)
     want = _entry._crc32c_by("table", data)
     assert crc32c(data) == crc32c(bytearray(data)) == want
@@ -128,7 +128,7 @@ def test_every_changed_bit_is_seen() -> None:
         judge_records(bytes(bad), edge)
 
 
-def test_versions_kinds_and_lengths_that_are_not_ours() -> None:
+def test_unknown_versions_kinds_and_lengths_are_refused() -> None:
     record = bytearray(record_of(["a"]))
 
     def resealed(at: int, value: int) -> bytearray:
@@ -195,7 +195,7 @@ def test_headers_are_values() -> None:
 # Commands of a record
 
 
-def test_commands_of_a_record() -> None:
+def test_a_record_decodes_to_its_commands() -> None:
     record = record_of(["SET", "k", "\udcff"], ["x", [1, {"a": None}], b"b"])
     want = [(0, ["SET", "k", "\udcff"]), (0, ["x", [1, {"a": None}], b"b"])]
     assert _entry.decode_record(record) == want
@@ -203,7 +203,7 @@ def test_commands_of_a_record() -> None:
     assert _entry.decode_record(seal(KIND_COMMANDS, 1, 1, 1, 0, 0, 0, 0, b"")) == []
 
 
-def test_records_that_do_not_hold_what_they_say() -> None:
+def test_a_record_that_contradicts_its_header_is_refused() -> None:
     payload = payload_of(["a", "b"], ["c"])
     for count in (0, 1, 3, 2**32 - 1):
         with pytest.raises(ProtocolError, match="announced"):
@@ -242,7 +242,7 @@ def test_commands_in_pieces_are_those_of_the_record(count: int) -> None:
     assert _entry.Commands(record).take(-1) == []
 
 
-def test_commands_in_pieces_of_records_that_do_not_hold_what_they_say() -> None:
+def test_decoding_in_pieces_refuses_a_record_that_contradicts_its_header() -> None:
     payload = payload_of(["a", "b"], ["c"])
     for count in (0, 1, 3, 2**32 - 1):
         wrong = seal(KIND_COMMANDS, 1, 1, 1, 0, 0, 0, count, payload)
@@ -281,7 +281,7 @@ def test_commands_in_pieces_of_records_that_do_not_hold_what_they_say() -> None:
         (b"\x92\x00" + b"\x91" * 33 + b"\x01", "nested deeper"),
     ],
 )
-def test_payloads_that_are_no_commands(payload: bytes, why: str) -> None:
+def test_a_payload_without_valid_commands_is_refused(payload: bytes, why: str) -> None:
     with pytest.raises(ProtocolError, match=why):
         _entry.decode_record(sealed(payload))
     with pytest.raises(ProtocolError):
@@ -296,7 +296,7 @@ def padded(record: bytes, align: int = 8) -> bytes:
 
 
 @pytest.mark.parametrize("align", [1, 8, 64])
-def test_records_one_behind_the_other(align: int) -> None:
+def test_consecutive_records_are_found_at_every_alignment(align: int) -> None:
     all_of_them = [record_of(["a" * size], index=size + 1) for size in range(40)]
     data = b"".join(padded(record, align) for record in all_of_them)
     for tail in (b"", bytes(7), bytes(64), bytes(1000)):

@@ -42,14 +42,14 @@ def at_once(data: bytes) -> Any:
 
 @settings(deadline=None)
 @given(PLAIN | LONG, st.integers(1, 20))
-def test_the_value_is_the_same(value: Any, most: int) -> None:
+def test_decoding_in_steps_gives_the_same_value(value: Any, most: int) -> None:
     data = packb(value)
     assert repr(stepped(data, most)) == repr(at_once(data)) == repr(value)
 
 
 @settings(deadline=None)
 @given(PLAIN | LONG, st.integers(1, 20), st.data())
-def test_errors_are_the_same(value: Any, most: int, data: Any) -> None:
+def test_decoding_in_steps_gives_the_same_errors(value: Any, most: int, data: Any) -> None:
     whole = packb(value)
     cut = data.draw(st.integers(0, len(whole)))
     put = data.draw(st.binary(max_size=3))
@@ -61,7 +61,7 @@ def test_errors_are_the_same(value: Any, most: int, data: Any) -> None:
     "bad", [b"", b"\xdd", b"\xdd\xff\xff\xff\xff", b"\xdf\xff\xff\xff\xff\x01", b"\xde\0\1\xc0\0",
             b"\xdc\0\2\1", b"\xde\0\1\1", b"\xc1"]
 )  # fmt: skip
-def test_what_promises_too_much_is_refused(bad: bytes) -> None:
+def test_a_length_beyond_the_data_is_refused(bad: bytes) -> None:
     assert stepped(bad, 1) == at_once(bad)
     assert isinstance(at_once(bad), str)
 

@@ -58,7 +58,7 @@ def test_a_value_that_is_raised_is_no_value_any_more() -> None:
     assert value
 
 
-def test_a_future_shows_a_false_error_and_raises_each_caller_one_of_his_own() -> None:
+def test_a_future_holds_a_false_error_and_raises_a_new_one_for_each_caller() -> None:
     shared = ClusterDown("no leader")
     futures = [Future(("setnx", "lock", "me")) for _ in range(2)]
     told: list[bool] = []

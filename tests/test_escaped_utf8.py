@@ -41,7 +41,7 @@ def judge(data: bytes) -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_pieces_in_any_order(seed: int) -> None:
+def test_valid_and_invalid_pieces_survive_in_any_order(seed: int) -> None:
     dice = Random(seed)
     for _ in range(1500):
         pieces = dice.choices(PIECES, k=dice.randrange(1, 25))
@@ -51,7 +51,7 @@ def test_pieces_in_any_order(seed: int) -> None:
 
 
 @pytest.mark.parametrize("size", [1, 62, 63, 64, 65, 66, 71, 72, 1000, 100_000])
-def test_random_bytes_and_what_ends_in_the_middle(size: int) -> None:
+def test_random_bytes_and_truncated_characters_survive(size: int) -> None:
     dice = Random(size)
     judge(dice.randbytes(size))
     judge(bytes(dice.choices(range(0x80, 0x100), k=size)))

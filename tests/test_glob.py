@@ -37,7 +37,7 @@ def test_work_in_proportion_to_the_words_is_free(pattern: bytes) -> None:
 
 
 @pytest.mark.parametrize("pattern", HOSTILE)
-def test_all_words_share_the_looks_that_a_pattern_may_cost(pattern: bytes) -> None:
+def test_all_words_share_the_work_budget_of_a_pattern(pattern: bytes) -> None:
     glob = Glob(pattern, 1_000_000)
     fitted = 0
     with pytest.raises(CommandError, match="takes too long"):
@@ -52,7 +52,7 @@ def test_all_words_share_the_looks_that_a_pattern_may_cost(pattern: bytes) -> No
 
 
 @pytest.mark.parametrize("pattern", [b"*" * 100_000 + b"b", b"[" + b"b" * 100_000, b"*" * 99_999])
-def test_long_patterns_cost_what_is_looked_at_of_them(pattern: bytes) -> None:
+def test_a_long_pattern_is_charged_for_the_part_that_is_scanned(pattern: bytes) -> None:
     glob = Glob(pattern, 250_000)
     with pytest.raises(CommandError, match="takes too long"):
         for _ in range(5):

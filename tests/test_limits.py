@@ -32,7 +32,7 @@ def test_all_bounds_are_positive_numbers() -> None:
         assert getattr(limits, name) > 0, name
 
 
-def test_bounds_that_contain_each_other() -> None:
+def test_nested_bounds_fit_into_each_other() -> None:
     assert limits.BULK_BYTES_MAX <= limits.COMMAND_BYTES_MAX < limits.RECORD_BYTES_MAX
     # a reply always fits after output that is too small to pause the connection
     assert limits.REPLY_BYTES_MAX + 2 * limits.OUTPUT_BYTES_PAUSE <= limits.OUTPUT_BYTES_MAX

@@ -150,12 +150,12 @@ BAD = {
 
 
 @pytest.mark.parametrize("name", GOOD)
-def test_accepted(name: str) -> None:
+def test_a_linearizable_history_is_accepted(name: str) -> None:
     assert judge(GOOD[name]) == []
 
 
 @pytest.mark.parametrize("name", BAD)
-def test_rejected(name: str) -> None:
+def test_a_history_that_is_not_linearizable_is_rejected(name: str) -> None:
     (text,) = judge(BAD[name])
     assert text.startswith("no order explains key k")
 

@@ -77,7 +77,7 @@ REPLIES = [
 
 
 @pytest.mark.parametrize(("reply", "text", "wanted"), REPLIES)
-def test_replies_as_scripts_get_them(reply: Any, text: str, wanted: Any) -> None:
+def test_replies_are_converted_to_lua_values(reply: Any, text: str, wanted: Any) -> None:
     run, _ = made(reply)
     ok, value = run(f"local reply = call('GET') {text}")
     assert ok, value
@@ -85,7 +85,7 @@ def test_replies_as_scripts_get_them(reply: Any, text: str, wanted: Any) -> None
     assert type(value) is type(wanted)
 
 
-def test_replies_of_resp3() -> None:
+def test_resp3_replies_are_converted_to_lua_values() -> None:
     run, _ = made([{b"a": 1.5, None: 2}, {b"x", b"y"}, None, True])
     ok, value = run("set_protocol(3) return call('GET')")
     assert ok
@@ -103,7 +103,7 @@ def test_answers_may_be_nested_so_far(depth: int) -> None:
     assert value == [] if depth <= 100 else isinstance(value[0], CommandError)
 
 
-def test_what_python_raises_comes_out_and_ends_the_script() -> None:
+def test_a_python_exception_ends_the_script_and_reaches_the_caller() -> None:
     run, journal = made(KeyError("mine"))
     with pytest.raises(KeyError, match="mine"):
         run("pcall(call, 'GET') return 1")
@@ -137,7 +137,7 @@ def test_memory_is_refused_to_scripts_and_comes_back() -> None:
     assert run(fill) == (True, 20)
 
 
-def test_a_reply_that_is_too_much_is_found_out_behind_it() -> None:
+def test_a_reply_past_the_memory_limit_fails_the_next_allocation() -> None:
     run, _ = made([b"x" * MIB] * 4, memory=3 * MIB)
     assert run("local t = call('GET') return t[1] .. t[2]") == (False, "not enough memory")
 

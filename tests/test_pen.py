@@ -25,7 +25,7 @@ def bench(tmp_path: Path) -> Iterator[Bench]:
 
 
 @pytest.mark.parametrize("synced", [True, False])
-def test_what_was_written_is_there(bench: Bench, synced: bool) -> None:
+def test_written_bytes_reach_the_file(bench: Bench, synced: bool) -> None:
     expected = bytearray()
     for number in range(50):
         data = bytes([number]) * (1 + 97 * number)
@@ -76,7 +76,7 @@ def test_nothing_to_write_is_done_at_once(bench: Bench) -> None:
     assert bench.path.read_bytes() == b""
 
 
-def test_a_failed_write_says_why_and_the_pen_goes_on(bench: Bench) -> None:
+def test_a_failed_write_gives_the_reason_and_the_writer_continues(bench: Bench) -> None:
     for synced in (True, False):
         with pytest.raises(OSError) as caught:
             bench.write(b"x", 0, synced, fd=bench.bell + 10_000)
@@ -85,7 +85,7 @@ def test_a_failed_write_says_why_and_the_pen_goes_on(bench: Bench) -> None:
     assert bench.path.read_bytes() == b"good"
 
 
-def test_a_full_disk_is_told(bench: Bench) -> None:
+def test_a_full_disk_is_reported(bench: Bench) -> None:
     full = os.open("/dev/full", os.O_WRONLY)
     try:
         with pytest.raises(OSError) as caught:
@@ -121,7 +121,7 @@ for synced in (True, False):
     assert ran.stdout.split() == 2 * [str(errno.EFBIG), "10000"], ran.stderr
 
 
-def test_where_a_write_cannot_be_synced_by_itself_the_file_is(bench: Bench) -> None:
+def test_a_file_without_synced_writes_falls_back_to_fdatasync(bench: Bench) -> None:
     """This file does not support RWF_DSYNC. The write succeeds, and then fdatasync fails."""
     path = Path("/proc/self/oom_score_adj")
     before = path.read_text().encode()
@@ -137,7 +137,7 @@ def test_where_a_write_cannot_be_synced_by_itself_the_file_is(bench: Bench) -> N
     assert bench.path.read_bytes() == b"good"
 
 
-def test_one_write_at_a_time(bench: Bench) -> None:
+def test_only_one_write_runs_at_a_time(bench: Bench) -> None:
     bench.pen.write(bench.fd, b"a", 0, False)
     with pytest.raises(InvariantError, match="one write at a time"):
         bench.pen.write(bench.fd, b"b", 0, False)
@@ -171,6 +171,6 @@ def test_signals_are_left_to_the_other_threads(tmp_path: Path) -> None:
     made.close()
 
 
-def test_a_pen_that_was_not_started_is_refused() -> None:
+def test_a_writer_that_was_not_started_is_refused() -> None:
     with pytest.raises(InvariantError, match="not started"):
         Pen.__new__(Pen).take()

@@ -84,7 +84,7 @@ def passes_the_cache(folder: Path) -> bool:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_whoever_writes_the_file_is_the_same(log: Log, seed: int) -> None:
+def test_all_ways_of_writing_give_the_same_file(log: Log, seed: int) -> None:
     """Lengths around blocks and sectors, three ways to write, and a new file now and then."""
     dice = random.Random(seed)
     for _ in range(120):
@@ -153,7 +153,7 @@ def test_the_kernel_need_not_note_the_exact_time_of_each_write(log: Log) -> None
         assert time.monotonic() < until, "no two writes in one tick shared their time"
 
 
-def test_what_was_sent_is_waited_for(log: Log) -> None:
+def test_wait_returns_when_a_submitted_write_is_done(log: Log) -> None:
     log.append(b"first")
     log.send(os.urandom(300_000))
     assert log.pen.wait(20)
@@ -169,7 +169,7 @@ def test_stop_finishes_what_was_sent(tmp_path: Path) -> None:
     assert log.is_as_written()
 
 
-def test_a_write_that_fails_on_its_way_is_told(tmp_path: Path) -> None:
+def test_a_submitted_write_that_fails_is_reported(tmp_path: Path) -> None:
     """Both the thread and the caller hit the file size limit, and later writes still work."""
     program = f"""
 import os, resource, select, signal

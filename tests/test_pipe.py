@@ -93,7 +93,7 @@ def test_messages_come_byte_by_byte_each_once() -> None:
     assert decoder.pending == 0
 
 
-def test_all_at_once_and_pending_tells_of_what_was_cut() -> None:
+def test_pending_counts_the_bytes_of_an_incomplete_message() -> None:
     raw = b"".join(map(encode, MESSAGES))
     assert decode(raw) == MESSAGES
     decoder = Decoder()
@@ -142,13 +142,13 @@ def test_the_head_of_a_proposal_stands_for_the_whole() -> None:
     assert propose_head(5, 6, 7, 5) + b"batch" == encode(message)
 
 
-def test_what_would_pass_the_bound_is_not_sent() -> None:
+def test_an_oversized_message_is_not_sent() -> None:
     propose_head(1, 1, 1, PIPE_FRAME_BYTES_MAX - 20)
     with pytest.raises(ProtocolError, match="limit"):
         propose_head(1, 1, 1, PIPE_FRAME_BYTES_MAX)
 
 
-def test_what_cannot_be_encoded_is_not_sent() -> None:
+def test_a_message_that_cannot_be_encoded_is_not_sent() -> None:
     with pytest.raises(CommandError):
         encode(Start({"folder": object()}))
 

@@ -16,7 +16,7 @@ from tests.twins import quorum_twin
 INDEXES = st.integers(min_value=0, max_value=2**64 - 1)
 
 
-def test_commit_index_of_all_small_clusters() -> None:
+def test_commit_index_is_right_for_all_small_clusters() -> None:
     for voters in range(1, 6):
         for matches in product(range(4), repeat=voters):
             assert commit_index(matches) == quorum_twin.commit_index(matches), matches
@@ -44,7 +44,7 @@ def test_commit_index_refuses_what_is_no_cluster() -> None:
         commit_index([1, "2", 3])  # type: ignore[list-item]
 
 
-def test_vote_result_of_all_small_clusters() -> None:
+def test_vote_result_is_right_for_all_small_clusters() -> None:
     for voters in range(1, 10):
         for granted in range(voters + 1):
             for rejected in range(voters - granted + 1):

@@ -45,7 +45,7 @@ def test_entries_go_in_and_out_as_in_the_twin(
 
 @settings(deadline=None, max_examples=40)
 @given(st.integers(0, 2**32))
-def test_a_short_run_of_the_fuzzer(seed: int) -> None:
+def test_a_short_run_of_the_fuzzer_finds_nothing(seed: int) -> None:
     assert difference(Random(seed)) == ""
 
 
@@ -72,7 +72,7 @@ def test_members_sort_by_their_bytes_and_come_back_as_words() -> None:
 
 
 @pytest.mark.parametrize("member", [1, None, b"a", type("Text", (str,), {})("a")])
-def test_what_is_no_plain_str_is_refused(member: Any) -> None:
+def test_a_member_that_is_not_a_plain_str_is_refused(member: Any) -> None:
     ranks = Ranks([("a", 1)])
     for call in (ranks.add, ranks.remove, ranks.place):
         with pytest.raises(TypeError):
@@ -86,7 +86,7 @@ def test_what_is_no_plain_str_is_refused(member: Any) -> None:
     assert list(ranks) == [(1, "a")]
 
 
-def test_other_wrong_arguments() -> None:
+def test_other_wrong_arguments_change_nothing() -> None:
     ranks = Ranks([("a", 1)])
     calls: list[Callable[[], Any]] = [
         lambda: ranks.add("a", nan), lambda: ranks.remove("a", nan), lambda: ranks.place("a", nan),
@@ -164,7 +164,7 @@ def test_a_run_gives_back_what_it_no_longer_needs() -> None:
     assert sys.getsizeof(ranks) < sys.getsizeof(Ranks(many(3))) + 150
 
 
-def test_what_is_left_at_the_end_joins_a_small_neighbour() -> None:
+def test_a_short_last_run_joins_a_small_neighbour() -> None:
     """The previous run absorbs it and becomes the last."""
     for first in (1, 30, 60):
         for left in (1, 20, 64):

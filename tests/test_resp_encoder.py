@@ -284,7 +284,7 @@ class Unsayable(Exception):
 @pytest.mark.parametrize(
     "value", ["\ud800", Failing(), Unsayable(), {"k": Failing()}, [1, 2, Verbatim("\ud800")]]
 )
-def test_what_fails_half_way_leaves_an_error_and_nothing_else(value: Any) -> None:
+def test_a_reply_that_fails_halfway_leaves_only_an_error(value: Any) -> None:
     for proto in (2, 3):
         out = bytearray(b":1\r\n")
         encode_into(out, value, proto)
@@ -350,7 +350,7 @@ def test_interrupts_are_not_swallowed() -> None:
     assert not out
 
 
-def test_nothing_is_kept() -> None:
+def test_encoding_leaks_no_references() -> None:
     """Encoding leaks no references to values or words."""
     word, value = "some word of a command", ["element", 1.5, {"k": Status("v")}]
     watched = [word, value, value[0], None, True]

@@ -64,7 +64,7 @@ def test_commands_come_out_however_they_were_cut(
 
 @pytest.mark.parametrize("make", [Parser, resp_twin.Parser])
 @pytest.mark.parametrize(("data", "error"), BROKEN + STRICTER)
-def test_what_cannot_be_right_is_refused_after_the_commands_before_it(
+def test_a_malformed_request_is_refused_after_the_commands_before_it(
     make: Any, data: bytes, error: str
 ) -> None:
     for pieces in pieces_of(TAIL + data + TAIL):
@@ -129,7 +129,7 @@ def test_a_line_of_the_greatest_length_is_taken_whole_or_cut() -> None:
         assert [len(words[0]) for words in played(Parser(), pieces)] == [INLINE_BYTES_MAX - 1]
 
 
-def test_what_is_announced_takes_no_memory_before_it_arrives() -> None:
+def test_an_announced_length_takes_no_memory_before_the_data_arrive() -> None:
     heads = b"*%d\r\n$%d\r\n" % (ARGC_MAX, BULK_BYTES_MAX)
     replies = b"*%d\r\n" % ARGC_MAX * NESTING_MAX + b"$%d\r\n" % BULK_BYTES_MAX
     tracemalloc.start()
@@ -286,7 +286,7 @@ def test_replies_come_out_however_they_were_cut(make: Any, data: bytes, value: A
         (b"+" + b"x" * 70_000, "too big reply line"),
     ],
 )
-def test_replies_that_cannot_be_right(make: Any, data: bytes, error: str) -> None:
+def test_a_malformed_reply_is_refused(make: Any, data: bytes, error: str) -> None:
     for pieces in pieces_of(b":1\r\n" + data + b":1\r\n"):
         assert played(make(), pieces) == [1, f"Protocol error: {error}"]
 

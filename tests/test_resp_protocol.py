@@ -136,7 +136,7 @@ def test_a_closed_connection_is_none_everywhere(pair: Pair) -> None:
         io.close()
 
 
-def test_what_came_before_the_end_is_still_read(pair: Pair) -> None:
+def test_messages_sent_before_a_close_are_still_read(pair: Pair) -> None:
     left, right = pair
     left.write(1)
     left.write(2)
@@ -220,7 +220,7 @@ def test_bytes_are_shown_in_lines_of_sixteen() -> None:
     assert proxy.dump_str(b"") == ""
 
 
-def test_addresses() -> None:
+def test_proxy_addresses_are_split_or_refused() -> None:
     assert proxy.split_address("[::1]:80") == ("::1", 80)
     assert proxy.split_address(":80") == ("127.0.0.1", 80)
     for wrong in ("", "80", "host:", "host:x"):
@@ -278,7 +278,7 @@ def test_the_proxy_says_when_it_cannot_reach_the_server() -> None:
     assert len(shown) == 1 and shown[0].startswith("cannot reach 127.0.0.1:")
 
 
-def test_the_command_line() -> None:
+def test_the_proxy_runs_from_the_command_line() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         far = f"127.0.0.1:{server.getsockname()[1]}"
         command = [sys.executable, "-m", "pyraft_fast.protocol.proxy", "-s", far, "-a", ":0"]

@@ -74,11 +74,11 @@ def judge_line(port: int, line: bytes) -> None:
 
 
 @pytest.mark.parametrize(("data", "error"), BROKEN)
-def test_the_same_error(redis_port: int, data: bytes, error: str) -> None:
+def test_protocol_errors_match_those_of_redis(redis_port: int, data: bytes, error: str) -> None:
     assert asked(redis_port, data).wire() == ProtocolError(f"Protocol error: {error}").wire()
 
 
-def test_the_same_words_in_arrays(redis_port: int) -> None:
+def test_arrays_are_parsed_as_in_redis(redis_port: int) -> None:
     for data, commands in COMMANDS:
         if data.startswith(b"*") and len(commands) == 1 and not data.startswith(b"*0"):
             count, _, rest = data.partition(b"\r\n")
@@ -87,13 +87,13 @@ def test_the_same_words_in_arrays(redis_port: int) -> None:
             assert asked(redis_port, shown) == commands[0]
 
 
-def test_the_same_words_in_lines(redis_port: int) -> None:
+def test_inline_commands_are_parsed_as_in_redis(redis_port: int) -> None:
     for data, commands in COMMANDS:
         if len(commands) == 1 and data[:1] not in b"*\r" and b"\0" not in data:
             judge_line(redis_port, data)
 
 
-def test_the_same_words_in_random_lines(redis_port: int) -> None:
+def test_random_inline_commands_are_parsed_as_in_redis(redis_port: int) -> None:
     dice = Random(3)
     for _ in range(1500):
         line = b"".join(dice.choices(PIECES, k=dice.randrange(1, 12)))

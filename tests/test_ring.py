@@ -173,7 +173,7 @@ def test_a_reader_does_not_sleep_on_what_has_come(ends: tuple[Any, Any]) -> None
     assert reader.sleep()
 
 
-def test_the_reader_with_bells_frees_parts_and_wakes_by_itself() -> None:
+def test_the_reader_frees_the_parts_of_a_long_record_and_wakes_the_writer() -> None:
     ring, bell = Ring.create(SIZE), doorbells.make_bell()
     writer, reader = Ring.attach(ring.fd), doorbells.Reader(ring, bell)
     doorbells.clear(bell)  # silencing a silent bell does not block
@@ -455,7 +455,7 @@ def test_both_implementations_answer_alike_on_either_side(calls: list[tuple[str,
 
 
 @pytest.mark.parametrize("seed", range(0, 200, 10))
-def test_random_rounds_and_mad_memory(seed: int) -> None:
+def test_the_ring_withstands_random_use_and_corrupt_memory(seed: int) -> None:
     for number in range(seed, seed + 10):
         assert fuzz_round(number) == ""
 

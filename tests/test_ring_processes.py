@@ -134,7 +134,7 @@ def test_a_notice_is_seen_whole_or_not_at_all() -> None:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_what_a_killed_writer_left_is_a_prefix_of_its_stream(seed: int) -> None:
+def test_a_killed_writer_leaves_a_prefix_of_its_stream(seed: int) -> None:
     """SIGKILL at a random moment: every record that can be taken is whole, in order, unchanged."""
     dice = Random(seed)
     ring_bytes = dice.choice((4096, 65536, MIB))

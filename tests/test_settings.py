@@ -127,7 +127,7 @@ def test_a_bad_value_is_refused_in_the_same_words_everywhere(
         ({"cluster_secret": "a", "cluster_secret_file": "b"}, "not both"),
     ],
 )
-def test_what_does_not_fit_together_is_refused(given: dict[str, Any], reason: str) -> None:
+def test_conflicting_settings_are_refused(given: dict[str, Any], reason: str) -> None:
     with pytest.raises(ConfigError, match=reason):
         RaftNode(*HERE, **given)
 

@@ -36,7 +36,7 @@ def write_word(slot: Slot, at: int, value: int, size: int = 8) -> None:
     assert os.pwrite(slot.fd, value.to_bytes(size, "little"), at) == size
 
 
-def test_who_takes_finds_all_that_was_added(ends: tuple[Slot, Slot]) -> None:
+def test_the_reader_takes_all_that_was_added(ends: tuple[Slot, Slot]) -> None:
     giver, taker = ends
     assert giver.put(3, 7, 1, b"one ") == ADDED_TELL  # the taker has not looked yet
     assert giver.add(2, b"two three ") == ADDED
@@ -48,7 +48,9 @@ def test_who_takes_finds_all_that_was_added(ends: tuple[Slot, Slot]) -> None:
     assert taker.take() == (3, 8, 1, b"late")
 
 
-def test_who_has_not_looked_again_is_not_told(ends: tuple[Slot, Slot]) -> None:
+def test_a_reader_that_has_not_found_the_slot_empty_needs_no_wakeup(
+    ends: tuple[Slot, Slot],
+) -> None:
     giver, taker = ends
     giver.put(1, 1, 1, b"a")
     assert taker.take() is not None
@@ -66,7 +68,7 @@ def test_nothing_is_put_over_what_lies_there(ends: tuple[Slot, Slot]) -> None:
     assert taker.take() == (1, 1, 1, b"first")
 
 
-def test_what_is_too_large_is_refused(ends: tuple[Slot, Slot]) -> None:
+def test_an_oversized_batch_is_refused(ends: tuple[Slot, Slot]) -> None:
     giver, taker = ends
     assert giver.put(1, 1, 1, bytes(SIZE + 1)) == NOT_ADDED
     assert giver.put(1, 1, 1, bytes(SIZE - 1)) == ADDED_TELL
@@ -77,7 +79,7 @@ def test_what_is_too_large_is_refused(ends: tuple[Slot, Slot]) -> None:
     assert giver.add(1, b"y") == NOT_ADDED
 
 
-def test_who_comes_while_something_is_added_is_told(ends: tuple[Slot, Slot]) -> None:
+def test_a_reader_that_arrives_during_an_addition_needs_a_wakeup(ends: tuple[Slot, Slot]) -> None:
     giver, taker = ends
     giver.put(1, 1, 1, b"a")
     write_word(giver, STATE_AT, ADDING, 4)
@@ -91,7 +93,7 @@ def test_who_comes_while_something_is_added_is_told(ends: tuple[Slot, Slot]) -> 
     ("at", "value"),
     [(LENGTH_AT, SIZE + 1), (LENGTH_AT, 2**64 - 1), (COUNT_AT, BATCH_COMMANDS_MAX + 1)],
 )
-def test_what_cannot_be_is_not_taken(ends: tuple[Slot, Slot], at: int, value: int) -> None:
+def test_a_corrupt_batch_is_not_taken(ends: tuple[Slot, Slot], at: int, value: int) -> None:
     giver, taker = ends
     giver.put(1, 1, 1, b"a")
     write_word(giver, at, value)
@@ -99,7 +101,7 @@ def test_what_cannot_be_is_not_taken(ends: tuple[Slot, Slot], at: int, value: in
         taker.take()
 
 
-def test_the_usual_size() -> None:
+def test_a_slot_has_the_default_size() -> None:
     slot = Slot.create()
     assert slot.size == SLOT_BYTES
     slot.close()

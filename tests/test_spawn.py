@@ -213,7 +213,7 @@ def test_flags_that_find_files_and_show_errors_are_passed_on() -> None:
     assert flags_of("-X", "pycache_prefix=/tmp/x") == ["-X", "pycache_prefix=/tmp/x"]
 
 
-def test_flags_that_would_disturb_the_child_are_not() -> None:
+def test_flags_that_would_disturb_the_child_are_not_passed_on() -> None:
     assert flags_of("-W", "error", "-X", "importtime", "-O", "-u") == []
 
 
@@ -264,7 +264,7 @@ def test_the_child_sees_the_end_of_the_pipe(listener: socket.socket, lock: int) 
         assert child.how() == "exit status 3"
 
 
-def test_this_side_sees_the_end_of_the_pipe(listener: socket.socket, lock: int) -> None:
+def test_the_parent_sees_the_end_of_the_pipe(listener: socket.socket, lock: int) -> None:
     with started(listener, lock) as child:
         child.kill()
         child.pipe.setblocking(True)

@@ -27,7 +27,7 @@ print([fd for fd in range(1, 50) if os.path.lexists(f"/proc/self/fd/{fd}")])
 """
 
 
-def test_the_product_uses_nothing_that_they_lack() -> None:
+def test_the_product_uses_nothing_that_standalone_builds_lack() -> None:
     assert not [path for path in PYTHON + CYTHON if MISSING.search(path.read_text())]
 
 

@@ -188,13 +188,13 @@ def test_a_node_has_few_attributes(node: RaftNode) -> None:
 
 
 @pytest.mark.parametrize("module", NAMES)
-def test_modules_and_their_names(module: str) -> None:
+def test_modules_export_their_public_names(module: str) -> None:
     home = found(module)
     assert [name for name in NAMES[module].split() if not hasattr(home, name)] == []
 
 
 @pytest.mark.parametrize("path", ARGUMENTS)
-def test_argument_names(path: str) -> None:
+def test_arguments_keep_their_names(path: str) -> None:
     given = inspect.signature(found(path)).parameters.values()
     names = ["*" * (p.kind == inspect.Parameter.VAR_POSITIONAL) + p.name for p in given]
     wanted = ARGUMENTS[path].split()
@@ -203,7 +203,7 @@ def test_argument_names(path: str) -> None:
         assert more.default is not inspect.Parameter.empty, f"{more.name} must be optional"
 
 
-def test_pyrafts_defaults_of_arguments() -> None:
+def test_arguments_have_the_defaults_of_pyraft() -> None:
     node = inspect.signature(RaftNode).parameters
     assert [node[name].default for name in ("peer", "worker", "overwrite_peer")] == [
         False, None, False,
@@ -214,7 +214,7 @@ def test_pyrafts_defaults_of_arguments() -> None:
     assert inspect.signature(RaftNode.checkpoint).parameters["filename"].default is None
 
 
-def test_attributes_of_a_node_a_worker_and_a_future(node: RaftNode) -> None:
+def test_nodes_workers_and_futures_have_the_attributes_of_pyraft(node: RaftNode) -> None:
     for name in NODE_ATTRIBUTES.split():
         assert hasattr(node, name), name
     for name in WORKER_ATTRIBUTES.split():
@@ -252,7 +252,7 @@ def test_callbacks_go_into_the_table(node: RaftNode) -> None:
 
 
 @pytest.mark.parametrize("name", PYRAFT_COMMANDS)
-def test_pyrafts_commands(node: RaftNode, name: str) -> None:
+def test_all_commands_of_pyraft_exist(node: RaftNode, name: str) -> None:
     logged, least = PYRAFT_COMMANDS[name]
     entry = node.get_handler(name)
     assert isinstance(entry, list), name
@@ -261,14 +261,14 @@ def test_pyrafts_commands(node: RaftNode, name: str) -> None:
     assert entry[2] == least
 
 
-def test_redis_commands(node: RaftNode) -> None:
+def test_the_supported_redis_commands_exist(node: RaftNode) -> None:
     known = set(node.worker.names())
     assert [name for name in REDIS_COMMANDS.split() if name not in known] == []
     assert [name for name in CONNECTION.split() if name not in connection_commands.COMMANDS] == []
 
 
 @pytest.mark.parametrize("name", CODES)
-def test_error_code_words(name: str) -> None:
+def test_errors_begin_with_their_code(name: str) -> None:
     kind = getattr(errors, name)
     assert issubclass(kind, common.RaftException)
     assert kind("some text").wire() == f"{CODES[name]} some text"
@@ -304,7 +304,7 @@ def test_the_constant_that_programs_set_has_an_effect(node: RaftNode) -> None:
 
 
 @pytest.mark.parametrize("value", ["\u00b2", "\u0663", "--5", "x", "", "9" * 5000])
-def test_what_is_no_number_of_commands_is_refused(node: RaftNode, value: str) -> None:
+def test_an_invalid_raft_log_max_is_refused(node: RaftNode, value: str) -> None:
     before = node.config_get()
     with pytest.raises(errors.CommandError, match="raft-log-max"):
         node.config_set("raft-log-max", value)
@@ -400,7 +400,7 @@ def test_a_typed_program_is_accepted_by_a_strict_type_checker(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("module", ["run_raft", "protocol.proxy"])
-def test_modules_that_are_programs(module: str) -> None:
+def test_runnable_modules_print_their_help(module: str) -> None:
     done = subprocess.run(
         [sys.executable, "-m", f"pyraft_fast.{module}", "--help"],
         capture_output=True, text=True, timeout=60,

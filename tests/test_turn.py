@@ -22,7 +22,7 @@ from tests.turn_digest import SEEDS, lower, play
 from tests.turn_world import LOW_BOUNDS, ME, START, World
 
 
-def test_what_is_compiled_does_what_its_sources_do() -> None:
+def test_compiled_modules_behave_like_their_sources() -> None:
     code = (
         "from pyraft_fast.serving.clients import connection\n"
         "assert connection.__file__.endswith('.so')\n"
@@ -101,7 +101,7 @@ def test_a_handler_out_of_memory_stops_the_node(is_own: bool) -> None:
     assert world.call.waiting == (2 if is_own else 0)
 
 
-def test_answers_go_to_who_sent_the_command() -> None:
+def test_replies_go_to_the_sender_of_each_command() -> None:
     world = World()
     logged(world, a="A", r="R", v=ValueError("odd"), e=RaftException("no"))
     world.rows["r"].read, world.rows["r"].write = True, False
@@ -121,7 +121,7 @@ def test_answers_go_to_who_sent_the_command() -> None:
     assert (line.waiting, line.answered, call.waiting, line.dirty) == (0, 3, 0, True)
 
 
-def test_a_ride_out_of_memory_fails_alone() -> None:
+def test_a_piggybacked_read_that_runs_out_of_memory_fails_alone() -> None:
     """Like any read, it has changed nothing, and other nodes do not run it."""
     world = World()
     logged(world, a="A", m=MemoryError())
@@ -287,7 +287,7 @@ def test_reads_around_a_write_wait_for_a_slow_client(
     assert ran == words
 
 
-def test_few_reads_ride_with_the_write_before_them() -> None:
+def test_a_few_reads_are_piggybacked_on_the_write_before_them() -> None:
     world = World()
     most = bounds.batch_reads_max
     words = [["set", "ok"], *[["get", "ok"]] * most]
@@ -296,7 +296,7 @@ def test_few_reads_ride_with_the_write_before_them() -> None:
     assert (world.rounds.open.count, world.slots[0].rides) == (0, most)
 
 
-def test_who_still_reads_becomes_dirty_once_when_a_group_is_confirmed() -> None:
+def test_a_waiting_reader_is_marked_once_when_its_group_is_confirmed() -> None:
     world = World()
     one, two, three = world.slots
     for line in (one, three):

@@ -21,7 +21,7 @@ def test_members_are_named_as_text(text: str, members: list[str]) -> None:
     assert [str(one) for one in read_members(text, None).members] == members
 
 
-def test_what_a_url_says_counts_for_all_its_members() -> None:
+def test_the_login_and_database_of_a_url_apply_to_all_its_members() -> None:
     found = read_members("redis://ann:a%2Cb@a:5010,b:5010/3", None)
     assert (found.user, found.password, found.database) == ("ann", "a,b", 3)
 

@@ -129,7 +129,7 @@ def test_errors_are_ours_by_their_code_and_those_of_the_program(scene: Scene) ->
         scene.client(errors=[RaftException])
 
 
-def test_what_a_handler_answers_comes_as_it_is(scene: Scene) -> None:
+def test_replies_reach_the_caller_unchanged(scene: Scene) -> None:
     client = scene.client()
     assert client.command("HSET", "h", "a", 1, "b", 2.5) == 2
     assert client.command("HGETALL", "h") == {"a": "1", "b": "2.5"}
@@ -145,7 +145,7 @@ def test_what_a_handler_answers_comes_as_it_is(scene: Scene) -> None:
     assert client.command("GETSET", "long", "") == long
 
 
-def test_another_database(scene: Scene) -> None:
+def test_a_client_works_in_its_chosen_database(scene: Scene) -> None:
     client, other = scene.client(database=3), scene.client()
     assert client.command("INCR", "n") == client.command("INCR", "n") - 1 == 1
     assert (other.command("GET", "n"), client.command("GET", "n")) == (None, "2")
@@ -153,7 +153,7 @@ def test_another_database(scene: Scene) -> None:
         scene.client(database=99).command("GET", "n")
 
 
-def test_passwords(tmp_path: Path) -> None:
+def test_a_client_needs_the_right_password(tmp_path: Path) -> None:
     with running(tmp_path, password="right") as node, Proxy(node.engine.port) as proxy:
         for way in WAYS:
             made = Scene(node, proxy, way)
@@ -169,7 +169,7 @@ def test_passwords(tmp_path: Path) -> None:
                 client.end()
 
 
-def test_who_waits_may_wait_for_longer_than_a_silence(scene: Scene) -> None:
+def test_a_blocked_call_may_outlast_the_silence_timeout(scene: Scene) -> None:
     timeout = 3  # long enough to reconnect after a stall of the machine
     client, other = scene.client(timeout=timeout, silence=0.2), scene.client()
     assert client.command("BLPOP", "queue", 0.5) is None
@@ -185,7 +185,7 @@ def test_who_waits_may_wait_for_longer_than_a_silence(scene: Scene) -> None:
             client.close()
 
 
-def test_who_waits_gets_an_element_whose_answer_was_lost(scene: Scene) -> None:
+def test_a_blocked_call_gets_an_element_whose_reply_was_lost(scene: Scene) -> None:
     client, other = scene.client(silence=0.5), scene.client()
     lost: list[bytes] = []
     scene.proxy.loses = lambda answer: b"only" in answer and not lost and not lost.append(answer)
@@ -200,7 +200,7 @@ def test_who_waits_gets_an_element_whose_answer_was_lost(scene: Scene) -> None:
     assert lost
 
 
-def test_nobody_there(scene: Scene) -> None:
+def test_an_unreachable_member_is_skipped_or_named_in_the_error(scene: Scene) -> None:
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))  # bound, but not listening
         nowhere = f"127.0.0.1:{silent.getsockname()[1]}"
@@ -260,7 +260,7 @@ def test_connections_may_end_at_rest(scene: Scene) -> None:
             assert plain.ask("CLIENT KILL TYPE normal") == 1
 
 
-def test_reads_at_a_level(scene: Scene) -> None:
+def test_a_client_reads_at_its_chosen_level(scene: Scene) -> None:
     assert scene.client(reads="max-age:500").command("GET", "n") is None
     assert scene.client(reads="local").command("GET", "n") is None
     with scene.node.client() as plain:

@@ -79,7 +79,7 @@ def test_a_write_keeps_its_number_and_its_time() -> None:
     assert words(Errand(cluster, ("GET", "n"), READ, 113.0, 20.0).frame(113.0)) == ["GET", "n"]
 
 
-def test_who_waits_has_its_time_anew() -> None:
+def test_a_blocked_call_gets_a_new_deadline_and_keeps_its_number() -> None:
     errand = Errand(greeted(), ("BLPOP", "q", 0), WAITS, 100.0, 20.0)
     first = words(errand.frame(100.0))
     errand.goes_on(500.0)
@@ -111,7 +111,7 @@ def test_pauses_grow_when_all_members_have_failed() -> None:
         (Kind(), ["UNCERTAIN x"], Uncertain, r"may have happened \("),
     ],
 )
-def test_what_is_told_when_the_time_is_over(
+def test_the_error_at_the_deadline_follows_from_the_failures_before_it(
     kind: Kind, failures: list[Any], wanted: type[Exception], text: str
 ) -> None:
     errand = Errand(greeted(), ("INCR", "n"), kind, 0.0, 10.0)
@@ -126,7 +126,7 @@ def test_what_is_told_when_the_time_is_over(
     assert type(caught.value) is wanted
 
 
-def test_what_no_other_node_would_mend_is_raised_at_once() -> None:
+def test_an_error_that_no_retry_can_fix_is_raised_at_once() -> None:
     for text, wanted in {
         "ERR syntax": CommandError,
         "TOOLATE x": TooLate,
@@ -154,7 +154,7 @@ def test_a_user_who_may_not_ask_for_the_others_has_those_that_were_given() -> No
     assert cluster.members == [ONE, TWO]
 
 
-def test_the_best_look_at_the_clock_counts_until_it_is_another() -> None:
+def test_the_most_precise_clock_sample_counts_until_another_contradicts_it() -> None:
     cluster = Cluster(str(ONE))
     looks = [(1000, 0.0, 3.0, 1000), (5000, 4.0, 4.1, 5000), (9000, 8.0, 9.0, 9000),
              (90_000, 10.0, 12.0, 90_000)]  # fmt: skip

@@ -71,7 +71,7 @@ def test_a_read_gets_an_index_that_covers_the_writes_before_it(one: FakeServing)
     assert one.reads[7] == one.applied
 
 
-def test_killed_and_started_again_it_goes_on_with_everything(one: FakeServing) -> None:
+def test_a_killed_and_restarted_node_keeps_all_entries(one: FakeServing) -> None:
     for number in range(20):
         put(one, str(number), [one])
     before, ready = one.data, one.ready
@@ -86,7 +86,9 @@ def test_killed_and_started_again_it_goes_on_with_everything(one: FakeServing) -
     assert one.ready.start > ready.start
 
 
-def test_a_child_that_died_goes_on_under_a_serving_side_that_lives(one: FakeServing) -> None:
+def test_a_killed_consensus_process_resumes_under_a_running_serving_process(
+    one: FakeServing,
+) -> None:
     put(one, "a", [one])
     one.kill()
     one.start()
@@ -159,7 +161,7 @@ def test_a_hanging_disk_at_shutdown_causes_a_warning_only_if_writes_are_at_risk(
     assert ["could lose recent writes" in text for text in node.warnings] == [True] * warns
 
 
-def test_it_ends_when_its_pipe_ends_and_not_by_signals(one: FakeServing) -> None:
+def test_the_consensus_process_ends_with_its_pipe_and_ignores_signals(one: FakeServing) -> None:
     assert one.child is not None
     os.kill(one.child.pid, signal.SIGTERM)
     os.kill(one.child.pid, signal.SIGINT)
@@ -272,7 +274,7 @@ def test_three_nodes_found_one_cluster_and_agree(make: Make) -> None:
         assert mine == [f"{node.nid}-{number}" for number in range(5)]
 
 
-def test_the_leader_killed_others_elect_and_it_comes_back(make: Make) -> None:
+def test_the_others_elect_a_leader_when_it_is_killed_and_it_rejoins(make: Make) -> None:
     nodes = make_cluster(make)
     put(nodes[0], "before", nodes)
     until(lambda: leader_of(nodes), *nodes)

@@ -36,7 +36,7 @@ def machine(tmp_path: Path) -> Machine:
     return Machine(tmp_path)
 
 
-def test_it_runs_on_whatever_the_wall_clock_does(machine: Machine) -> None:
+def test_the_cluster_clock_ignores_jumps_of_the_wall_clock(machine: Machine) -> None:
     cluster, told = machine.start(500_000)
     machine.pass_ms(40)
     machine.wall += 7_200_000
@@ -60,7 +60,9 @@ def test_a_restart_on_a_machine_that_runs_on_misses_nothing(machine: Machine) ->
     assert again.is_sure and again.now() == 560_000
 
 
-def test_a_machine_started_anew_and_another_cluster_know_nothing(machine: Machine) -> None:
+def test_a_rebooted_machine_or_another_cluster_does_not_trust_the_saved_clock(
+    machine: Machine,
+) -> None:
     machine.start(500_000)[0].settle()
     machine.boot = "b"
     machine.steady = 5

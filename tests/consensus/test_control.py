@@ -23,7 +23,7 @@ def leader(voters: int) -> Any:
     )
 
 
-def test_a_leadership_that_nobody_takes_over_is_said() -> None:
+def test_a_transfer_that_no_node_takes_up_times_out() -> None:
     async def hand_over() -> None:
         member = leader(2)
         member.begin_transfer = member.transfers.append

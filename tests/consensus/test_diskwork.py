@@ -93,7 +93,7 @@ def no_timers(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(diskwork, "SYNC_SECONDS", 600.0)
 
 
-def test_what_waits_behind_a_sync_becomes_one_group(no_timers: None) -> None:
+def test_writes_queued_behind_a_sync_become_one_group(no_timers: None) -> None:
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
         wal.gate.clear()
         disk.submit(write(1, b"1", done=lambda: heard.append(1)))
@@ -260,7 +260,7 @@ def test_groups_over_many_segments_are_found_again(tmp_path: Path, fsync: str) -
     wal.close()
 
 
-def test_a_replaced_tail_through_the_pen(tmp_path: Path) -> None:
+def test_the_wal_writer_replaces_a_tail(tmp_path: Path) -> None:
     async def main() -> None:
         wal = opened(tmp_path)
         heard: list[object] = []
@@ -440,7 +440,7 @@ def test_a_full_disk_is_waited_for_and_only_old_log_goes_meanwhile() -> None:
     assert wal.calls == [("compact", 7), ("append", 2, b"1", b"2", b"3"), ("sync",)]
 
 
-def test_a_full_disk_ends_it_with_the_error_that_is_chosen() -> None:
+def test_a_full_disk_stops_the_writer_with_the_chosen_error() -> None:
     wal = FullWal()
 
     async def main() -> None:
@@ -459,7 +459,7 @@ def test_a_full_disk_ends_it_with_the_error_that_is_chosen() -> None:
     assert wal.calls == [], "nothing is written behind what was lost"
 
 
-def test_an_error_is_told_and_nothing_is_reported_done() -> None:
+def test_an_error_is_reported_and_no_write_is_confirmed() -> None:
     async def test(wal: FakeWal, disk: LogWriter, heard: list[object]) -> None:
         wal.broken = True
         disk.submit(write(1, b"1", done=lambda: heard.append("done")))

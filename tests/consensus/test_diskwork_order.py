@@ -181,7 +181,7 @@ def check_found(folder: Path, run: Run, is_whole: bool) -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, SEEDS + 1))
-def test_what_was_handed_over_is_found_again(
+def test_submitted_writes_are_found_after_a_restart(
     seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     dice = Random(seed)

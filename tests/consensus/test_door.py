@@ -57,7 +57,7 @@ def certificates(tmp_path: Path) -> Any:
     return settings
 
 
-def test_who_knows_the_secret_gets_a_link_and_answers() -> None:
+def test_a_peer_with_the_secret_gets_a_link_and_replies() -> None:
     one, two = with_door("n1", cluster_secret=SECRET), with_door("n2", cluster_secret=SECRET)
     two.answers = lambda op, args: {"op": op}
 
@@ -81,7 +81,7 @@ def test_who_knows_the_secret_gets_a_link_and_answers() -> None:
         ({"cluster_secret": OTHER}, {"cluster_secret": SECRET}, "has a different cluster secret"),
     ],
 )
-def test_who_does_not_is_told_why_and_nothing_else(
+def test_a_peer_without_the_secret_gets_only_the_reason_for_its_refusal(
     mine: dict[str, Any], theirs: dict[str, Any], said: str
 ) -> None:
     one, two = with_door("n1", **mine), with_door("n2", **theirs)
@@ -173,7 +173,9 @@ def test_silent_strangers_do_not_keep_members_out(monkeypatch: pytest.MonkeyPatc
 
 
 @pytest.mark.parametrize("secret", [{}, {"cluster_secret": SECRET}])
-def test_links_with_tls(certificates: Any, secret: dict[str, Any]) -> None:
+def test_links_carry_frames_and_requests_over_tls(
+    certificates: Any, secret: dict[str, Any]
+) -> None:
     one = with_door("n1", **certificates("n1"), **secret)
     two = with_door("n2", **certificates("n2"), **secret)
     two.answers = lambda op, args: args

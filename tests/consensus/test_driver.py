@@ -162,7 +162,7 @@ def test_the_founder_of_three_does_not_serve_since_a_learner_lost_its_files(tmp_
     asyncio.run(main())
 
 
-def test_who_is_removed_says_so_when_its_clients_can_know_what_became_of_their_writes(
+def test_a_removed_node_reports_its_removal_only_after_its_last_entries_are_published(
     tmp_path: Path,
 ) -> None:
     """The ring may be full, so the last entries may not be in it yet."""
@@ -184,7 +184,7 @@ def test_who_is_removed_says_so_when_its_clients_can_know_what_became_of_their_w
     asyncio.run(main())
 
 
-def test_what_a_disk_commits_is_published_before_anything_else_happens(tmp_path: Path) -> None:
+def test_entries_that_a_sync_commits_are_published_at_once(tmp_path: Path) -> None:
     async def main() -> None:
         bench = Bench(tmp_path, voters=1)
         await leading(bench)
@@ -197,7 +197,7 @@ def test_what_a_disk_commits_is_published_before_anything_else_happens(tmp_path:
     asyncio.run(main())
 
 
-def test_what_is_committed_is_published_before_the_next_write(tmp_path: Path) -> None:
+def test_committed_entries_are_published_before_the_next_write(tmp_path: Path) -> None:
     """A loop that writes its own log blocks meanwhile, so clients would wait for both writes."""
 
     async def main() -> None:

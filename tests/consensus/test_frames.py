@@ -38,7 +38,7 @@ def test_a_frame_survives_every_cut() -> None:
         assert got + drain(reader) == want
 
 
-def test_bytes_one_by_one() -> None:
+def test_a_frame_may_arrive_byte_by_byte() -> None:
     reader = FrameReader()
     got = []
     for byte in make_frame(b"abc"):
@@ -47,7 +47,7 @@ def test_bytes_one_by_one() -> None:
     assert got == [(FrameType.MESSAGE, HEADER, b"abc")]
 
 
-def test_frames_larger_than_the_buffer() -> None:
+def test_frames_may_be_larger_than_the_buffer() -> None:
     body = random.Random(1).randbytes(3_000_000)
     reader = FrameReader(frame_bytes_max=8_000_000)
     stream = make_frame(body) + make_frame(b"small") + make_frame(body[:999_999])

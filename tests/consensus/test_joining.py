@@ -39,7 +39,7 @@ def test_nobody_founds_while_one_is_silent() -> None:
     assert "n3:5000" in verdict.reason
 
 
-def test_all_fresh_and_agreed_lets_exactly_the_smallest_found() -> None:
+def test_the_smallest_node_founds_when_all_are_fresh_and_agree() -> None:
     founders = []
     for me in NODES:
         answers = listed(me, **{nid: make_answer(nid, listing=NODES) for nid in NODES})
@@ -150,7 +150,9 @@ CALLER = Identity(5, "n2", "h:2", 22)
         (ME, Hello(CALLER._replace(incarnation=33), "n1", 11), REFUSED_REMOVED),
     ],
 )
-def test_who_may_open_a_link(me: Identity, hello: Hello, code: str | None) -> None:
+def test_a_hello_is_accepted_or_refused_with_the_right_code(
+    me: Identity, hello: Hello, code: str | None
+) -> None:
     refusal = judge_hello(me, hello, removed=(33,))
     assert (refusal and refusal.code) == code
 

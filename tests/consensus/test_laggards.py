@@ -55,7 +55,7 @@ def anonymous_bytes(node: FakeServing) -> int:
     return int(text.partition("RssAnon:")[2].split()[0]) * 1024
 
 
-def test_what_the_files_have_leaves_memory_and_still_reaches_a_laggard(make: Make) -> None:
+def test_entries_on_disk_leave_memory_and_still_reach_a_laggard(make: Make) -> None:
     nodes = make_cluster(make, **PATIENT)
     leader = leader_of(nodes)
     assert leader is not None

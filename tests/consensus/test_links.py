@@ -123,7 +123,7 @@ def test_a_peer_that_reads_slowly_is_sent_no_more_and_stays(
     run_with([one, two], test)
 
 
-def test_what_was_sent_arrives_though_the_link_is_given_up() -> None:
+def test_queued_frames_arrive_although_the_link_is_dropped() -> None:
     """This is how a removed node gets the end of the log."""
     one, two = Host("n1"), Host("n2")
 
@@ -362,7 +362,7 @@ def test_members_are_found_behind_a_silent_address(monkeypatch: pytest.MonkeyPat
     run_with([one], test)
 
 
-def test_who_does_not_answer_is_named_with_the_reason() -> None:
+def test_an_unreachable_member_is_logged_with_the_reason() -> None:
     one, away = Host("n1"), Host("n2")
     away.listener.close()
 

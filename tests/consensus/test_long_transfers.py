@@ -49,7 +49,7 @@ def test_a_long_message_counts_as_long_as_it_moves() -> None:
     assert not scene.is_heard("2"), "a short one"
 
 
-def test_a_new_link_says_nothing() -> None:
+def test_a_new_link_is_no_sign_of_life() -> None:
     scene = Scene()
     scene.queued["2"], scene.moved["2"] = LONG_BYTES_MIN, 5000
     assert not scene.is_heard("2")

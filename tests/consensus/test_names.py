@@ -50,7 +50,7 @@ def end(seekers: Sequence[Seeker]) -> None:
         seeker.task.cancel()
 
 
-def test_one_replica_founds_alone_if_it_is_to() -> None:
+def test_a_replica_that_expects_no_others_founds_a_cluster_alone() -> None:
     host = Host("n1")
 
     async def test() -> None:
@@ -108,7 +108,7 @@ def test_more_replicas_than_expected_are_in_the_same_cluster() -> None:
     run_with(hosts, test)
 
 
-def test_one_that_expects_more_is_waited_for() -> None:
+def test_founding_waits_for_a_node_that_expects_more_members() -> None:
     hosts = [Host("n1"), Host("n2")]
 
     async def test() -> None:

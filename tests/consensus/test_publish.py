@@ -101,7 +101,7 @@ def make(ring: FakeRing, wakes: list[int], applied: int = 0) -> Publisher:
     return publisher
 
 
-def test_nothing_before_the_serving_side_is_ready(wakes: list[int]) -> None:
+def test_nothing_is_published_before_the_serving_process_is_ready(wakes: list[int]) -> None:
     ring = FakeRing(9)
     Publisher(ring, lambda: wakes.append(1), LATER.append).pump(3, FakeLog(1, 3))
     assert ring.taken == []
@@ -154,7 +154,7 @@ def test_a_gap_nothing_fills_stops_the_process(wakes: list[int]) -> None:
         make(FakeRing(9), wakes, applied=3).pump(12, FakeLog(11, 12, snapshot_index=2))
 
 
-def test_what_nobody_here_waits_for_wakes_a_little_later(wakes: list[int]) -> None:
+def test_entries_without_waiters_wake_the_serving_process_after_a_delay(wakes: list[int]) -> None:
     ring = FakeRing(99)
     publisher = make(ring, wakes)
     log = FakeLog(1, 30, origin=OWN + 1)
@@ -171,7 +171,7 @@ def test_what_nobody_here_waits_for_wakes_a_little_later(wakes: list[int]) -> No
 
 
 @pytest.mark.parametrize("answer", [True, False])
-def test_what_somebody_waits_for_takes_the_rest_along(wakes: list[int], answer: bool) -> None:
+def test_an_awaited_entry_cancels_the_delayed_wakeup(wakes: list[int], answer: bool) -> None:
     publisher = make(FakeRing(99), wakes)
     publisher.pump(3, FakeLog(1, 3, origin=OWN + 1))
     assert wakes == []
@@ -183,7 +183,7 @@ def test_what_somebody_waits_for_takes_the_rest_along(wakes: list[int], answer: 
     assert wakes == [1]
 
 
-def test_what_others_write_wakes_at_once_where_clients_wait_for_it(wakes: list[int]) -> None:
+def test_entries_of_other_nodes_cause_a_wakeup_at_once_while_clients_wait(wakes: list[int]) -> None:
     publisher = make(FakeRing(99), wakes)
     log = FakeLog(1, 3, origin=OWN + 1)
     publisher.attends = True
@@ -194,7 +194,7 @@ def test_what_others_write_wakes_at_once_where_clients_wait_for_it(wakes: list[i
     assert wakes == [1]
 
 
-def test_of_what_comes_in_crowds_the_first_wakes_at_once_and_the_rest_together(
+def test_large_entries_share_a_wakeup_after_the_first(
     wakes: list[int],
 ) -> None:
     publisher = make(FakeRing(99), wakes)
@@ -219,7 +219,7 @@ def test_of_what_comes_in_crowds_the_first_wakes_at_once_and_the_rest_together(
     assert wakes == [1, 1, 1, 1, 1]
 
 
-def test_much_that_nobody_waits_for_wakes_at_once(wakes: list[int]) -> None:
+def test_many_bytes_without_waiters_cause_a_wakeup_at_once(wakes: list[int]) -> None:
     publisher = make(FakeRing(99), wakes)
     log = FakeLog(1, 9, origin=OWN + 1, size=LAZY_BYTES_MAX // 3)
     publisher.pump(2, log)
@@ -248,7 +248,7 @@ def test_entries_that_a_read_waits_for_wake_at_once(wakes: list[int]) -> None:
     assert wakes == [1, 1]
 
 
-def test_where_others_wait_for_what_is_applied_everything_wakes_at_once(wakes: list[int]) -> None:
+def test_every_entry_causes_a_wakeup_at_once_if_delays_are_disabled(wakes: list[int]) -> None:
     publisher = Publisher(FakeRing(99), lambda: wakes.append(1), None)
     publisher.begin(0, OWN)
     publisher.pump(3, FakeLog(1, 3, origin=OWN + 1))

@@ -129,7 +129,7 @@ def test_the_snapshot_comes_along_under_the_new_id_with_its_sessions(tmp_path: P
     check_new(folder, base=8)
 
 
-def test_it_starts_and_leads_alone_and_others_can_replay_its_log(tmp_path: Path) -> None:
+def test_a_recovered_node_leads_alone_and_others_can_replay_its_log(tmp_path: Path) -> None:
     folder = str(tmp_path)
     write_log(folder)
     rescue.rescue(rescue.examine(folder, NID), NEW, ME.addr, segment_bytes=SEGMENT)
@@ -154,7 +154,7 @@ def test_it_starts_and_leads_alone_and_others_can_replay_its_log(tmp_path: Path)
     found.wal.close()
 
 
-def test_a_new_address_and_a_node_without_a_vote() -> None:
+def test_a_learner_is_recovered_as_a_voter_at_a_new_address() -> None:
     me = ME._replace(role=LEARNER)
     survivor = make_survivor(Membership(OLD, (me, TWO), (3,), 2))
     steps = rescue.plan(survivor, NEW, "10.0.0.1:5")
@@ -197,7 +197,7 @@ def attempt(disk: FakeDisk) -> None:
 
 @pytest.mark.parametrize("with_snapshot", [False, True])
 @pytest.mark.parametrize("seed", range(4))
-def test_power_lost_at_every_step(seed: int, with_snapshot: bool) -> None:
+def test_recovery_survives_a_power_loss_at_every_step(seed: int, with_snapshot: bool) -> None:
     """The files are old, new, or marked as in progress. A second attempt finishes the job."""
     whole = prepared(seed, with_snapshot)
     begun = whole.steps
@@ -285,7 +285,7 @@ def test_a_node_does_not_start_between_old_files_and_new(tmp_path: Path) -> None
     assert content(backup) == before
 
 
-def test_what_is_finished_needs_no_name_where_no_log_lies(tmp_path: Path) -> None:
+def test_an_interrupted_recovery_is_finished_without_a_node_id(tmp_path: Path) -> None:
     """The old log has been moved out, and the new one has not been moved in yet."""
     write_log(str(tmp_path))
 
@@ -307,7 +307,7 @@ def test_what_is_finished_needs_no_name_where_no_log_lies(tmp_path: Path) -> Non
 # Messages and refusals
 
 
-def test_a_node_that_was_stopped_for_wrong_data_is_no_choice_unseen(tmp_path: Path) -> None:
+def test_a_node_that_was_stopped_for_wrong_data_is_not_recovered_unnoticed(tmp_path: Path) -> None:
     write_log(str(tmp_path))
     (tmp_path / "raft_1.diverged").write_text("entry 7\n")
     _, said = call(tmp_path, "--dry-run")
@@ -315,7 +315,7 @@ def test_a_node_that_was_stopped_for_wrong_data_is_no_choice_unseen(tmp_path: Pa
     assert "raft_1.diverged" in said
 
 
-def test_the_report_is_loud(tmp_path: Path) -> None:
+def test_a_dry_run_reports_the_losses_and_changes_nothing(tmp_path: Path) -> None:
     write_log(str(tmp_path))
     before = content(tmp_path)
     status, said = call(tmp_path, "--dry-run")
@@ -350,7 +350,7 @@ def test_nothing_happens_without_a_yes(tmp_path: Path, typed: str) -> None:
     assert found == before
 
 
-def test_the_node_s_id_typed_at_a_terminal_is_a_yes(tmp_path: Path) -> None:
+def test_typing_the_node_id_at_a_terminal_confirms_the_recovery(tmp_path: Path) -> None:
     write_log(str(tmp_path))
     status, said = call(tmp_path, "-a", "127.0.0.1:77", terminal=Terminal("1\n"))
     assert status == 0
@@ -431,7 +431,9 @@ def test_there_must_be_one_node_with_data(tmp_path: Path) -> None:
         call(tmp_path, "--yes", "-i", "4")
 
 
-def test_exit_statuses(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_exit_status_tells_success_from_failure_and_wrong_usage(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     write_log(str(tmp_path))
     assert cli.main(["recover", "--dir", str(tmp_path), "--dry-run"]) == 0
     assert cli.main(["recover", "--dir", str(tmp_path), "-a", "nonsense"]) == 2

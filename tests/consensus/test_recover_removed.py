@@ -62,7 +62,7 @@ def test_a_newcomer_that_catches_up_does_not_tell_its_leader_to_leave(tmp_path: 
     assert raft.log.commit == place
 
 
-def test_its_snapshot_does_not_name_it_as_removed(tmp_path: Path) -> None:
+def test_the_snapshot_of_a_recovered_node_does_not_list_it_as_removed(tmp_path: Path) -> None:
     folder = str(tmp_path)
     write_removal(folder)
     index = LAST + 1

@@ -149,7 +149,7 @@ def snapshots_of(settings: Settings) -> list[int]:
     return sorted(int(path.stem.split("_")[-1]) for path in Path(settings.folder).glob("*.dat"))
 
 
-def test_what_crashes_left_of_snapshots_goes_at_the_next_start(settings: Settings) -> None:
+def test_surplus_snapshots_from_crashes_are_deleted_at_the_next_start(settings: Settings) -> None:
     """A snapshot writer outlives its killed node, which never learns of the file."""
     write_all(settings)
     _, found = recovered(settings)
@@ -157,7 +157,7 @@ def test_what_crashes_left_of_snapshots_goes_at_the_next_start(settings: Setting
     assert not found.notes
 
 
-def test_beside_a_damaged_snapshot_all_stay(settings: Settings) -> None:
+def test_no_snapshot_is_deleted_while_one_is_damaged(settings: Settings) -> None:
     write_all(settings)
     for path in sorted(Path(settings.folder).glob("*.dat"))[-2:]:
         path.write_bytes(path.read_bytes()[:-1])

@@ -43,7 +43,7 @@ def test_batches_are_asked_for_at_once_where_nothing_is_on_its_way() -> None:
     assert not scene.loop.timers()
 
 
-def test_what_is_on_its_way_goes_on_first() -> None:
+def test_a_resend_waits_until_queued_bytes_have_left() -> None:
     scene = Scene()
     scene.queued = UNSENT_BYTES_MAX + 1
     scene.resending.now()

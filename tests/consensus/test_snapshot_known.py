@@ -48,7 +48,7 @@ def offer(index: int, term: int) -> Offer:
     return Offer(index, term, 0, 10, members(1).encode())
 
 
-def test_one_that_came_too_late_is_known_all_the_same(tmp_path: Path) -> None:
+def test_a_snapshot_that_finishes_late_is_still_recorded(tmp_path: Path) -> None:
     """It replaces an older snapshot, which is deleted once two newer ones exist."""
 
     async def test(bench: Bench) -> None:
@@ -81,7 +81,7 @@ def test_a_leader_names_none_that_it_does_not_know_to_be_committed(tmp_path: Pat
     with_driver(tmp_path, test)
 
 
-def test_one_of_an_entry_that_the_log_has_lost_is_not_known_yet(tmp_path: Path) -> None:
+def test_a_snapshot_beyond_the_end_of_the_log_is_not_recorded_yet(tmp_path: Path) -> None:
     """After a restart, the log may end before what the serving side has applied. The membership at
     that index is then in the missing entries."""
 
@@ -100,7 +100,7 @@ def test_one_of_an_entry_that_the_log_has_lost_is_not_known_yet(tmp_path: Path) 
     with_driver(tmp_path, test)
 
 
-def test_one_whose_file_cannot_be_opened_is_sent_to_nobody_and_another_one_is_wanted(
+def test_an_unreadable_snapshot_is_not_sent_and_a_new_one_is_requested(
     tmp_path: Path,
 ) -> None:
     async def test(bench: Bench) -> None:

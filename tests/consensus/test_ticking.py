@@ -52,7 +52,7 @@ def test_ticks_that_passed_in_sleep_are_counted_together() -> None:
     assert counter.due(0.1) == 10
 
 
-def test_what_comes_in_sleep_finds_the_time_as_it_is() -> None:
+def test_a_message_during_sleep_sees_the_ticks_that_have_passed() -> None:
     counter = TickCounter(0.01, 0.0)
     counter.sleep(10)
     assert [counter.due(t) for t in (0.035, 0.1)] == [3, 7]

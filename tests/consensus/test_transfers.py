@@ -435,7 +435,7 @@ def test_a_receiver_that_verifies_a_large_file_is_not_taken_for_silent(
         may_end.set()
 
 
-def test_what_is_offered_again_while_it_is_verified_is_not_sent_again(
+def test_a_snapshot_that_is_offered_again_during_verification_is_not_sent_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     began, may_end = held_check(monkeypatch)

@@ -107,7 +107,7 @@ def test_a_copy_of_files_in_use_waits_for_the_other_to_fall_silent() -> None:
     assert code(witness, Life(400, 300), AWAY, linked=HOME, silence=NEVER) == ""
 
 
-def test_two_at_one_address_end_neither() -> None:
+def test_a_second_node_at_the_same_address_is_refused_and_stops_neither() -> None:
     witness = witness_of()
     assert code(witness, Life(300, 200)) == ""
     assert code(witness, Life(301, 200), linked=HOME, silence=NEVER) == REFUSED_NODE

@@ -61,7 +61,7 @@ def test_commit_is_told_at_once_to_the_node_whose_clients_wait() -> None:
     assert to(sent, "3", MessageKind.HEARTBEAT) == []
 
 
-def test_commit_is_told_at_once_to_a_node_that_attends() -> None:
+def test_the_commit_index_is_sent_at_once_to_a_node_with_waiters() -> None:
     """The node asks for this in its replies. Its own clients have written nothing."""
     raft = caught_up(lead(raft_of(config=PATIENT)))
     for hint, commits in ((1, True), (0, False)):
@@ -75,7 +75,7 @@ def test_commit_is_told_at_once_to_a_node_that_attends() -> None:
         assert told(raft, "3") == []
 
 
-def test_a_follower_says_whether_it_attends() -> None:
+def test_a_follower_says_whether_it_has_waiters() -> None:
     raft = raft_of()
     for attends in (True, False):
         raft.attends = attends

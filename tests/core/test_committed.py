@@ -60,7 +60,7 @@ def test_a_leader_without_what_is_committed_here_is_found_out(
     assert not raft.take().send_after_sync, "nothing was acknowledged"
 
 
-def test_it_says_what_happened_and_what_to_do() -> None:
+def test_the_error_for_lost_entries_names_the_cause_and_the_remedy() -> None:
     with pytest.raises(LostEntries) as raised:
         survivor().step(append(6, 1, [2]))
     text = str(raised.value)
@@ -70,7 +70,7 @@ def test_it_says_what_happened_and_what_to_do() -> None:
         assert word in text
 
 
-def test_it_answers_no_read_by_the_leaders_index() -> None:
+def test_a_read_index_from_a_leader_that_lost_entries_is_not_used() -> None:
     """A heartbeat arrives before any entries. The leader may have lost what was applied here."""
     raft = survivor()
     raft.step(message(MessageKind.HEARTBEAT, "2", 2))
@@ -83,7 +83,7 @@ def test_it_answers_no_read_by_the_leaders_index() -> None:
 
 
 @pytest.mark.parametrize("first", [1, 7, 10, 11])
-def test_what_comes_late_contradicts_nothing(first: int) -> None:
+def test_late_messages_are_not_taken_for_lost_entries(first: int) -> None:
     raft = survivor(first)
     raft.step(append(10, 1, [2, 2]))
     raft.step(message(MessageKind.HEARTBEAT, "2", 2, commit=12))

@@ -307,7 +307,7 @@ def test_a_role_change_is_told_once() -> None:
     assert obey(raft).role_change is None
 
 
-def test_the_same_dice_give_the_same_node() -> None:
+def test_the_same_seed_gives_the_same_election_timeout() -> None:
     first, second = raft_of(seed=5), raft_of(seed=5)
     assert first.election_timeout == second.election_timeout == _drawn(5)
 

@@ -37,7 +37,7 @@ def test_learners_that_leave_before_they_vote_do_not_make_a_cluster_complete() -
     assert with_voter(value, "3", 3).is_complete
 
 
-def test_who_is_removed_on_purpose_is_not_waited_for() -> None:
+def test_founding_does_not_wait_for_a_removed_member() -> None:
     value = founded(3).with_added("2", "h:1", 2).with_removed("2")
     assert not value.is_complete
     assert with_voter(value, "3", 3).is_complete

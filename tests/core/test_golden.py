@@ -41,7 +41,7 @@ def test_playing_twice_gives_the_same() -> None:
         assert play(path) == play(path)
 
 
-def test_a_changed_rule_shows(tmp_path: Path) -> None:
+def test_a_changed_step_changes_the_transcript(tmp_path: Path) -> None:
     """The transcript depends on the steps: dropping one changes it."""
     text = (GOLDEN[0].parent / "election_first.txt").read_text()
     other = tmp_path / "other.txt"

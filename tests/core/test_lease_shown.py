@@ -15,14 +15,14 @@ def test_a_shown_lease_covers_what_is_committed_until_it_ends() -> None:
     assert shown.clock_ms >= raft.log.read(shown.commit, shown.commit + 1, 1)[0].time_ms
 
 
-def test_what_is_shown_of_the_clock_never_goes_back() -> None:
+def test_the_published_clock_never_goes_back() -> None:
     raft = leased(raft_of())
     before = raft.reads.by_lease_now(raft).clock_ms
     raft.reads.clock_ms = before + 7  # given with an answer
     assert raft.reads.by_lease_now(raft).clock_ms == before + 7
 
 
-def test_no_lease_is_shown_by_who_holds_none() -> None:
+def test_a_node_without_a_lease_publishes_none() -> None:
     assert ready(raft_of()).reads.by_lease_now(raft_of()) == NO_LEASE
     raft = leased(raft_of())
     raft.transfer("2")

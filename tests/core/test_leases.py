@@ -367,7 +367,7 @@ def test_6_4_1_a_restarted_node_does_not_obey_a_transfer_at_first() -> None:
     assert is_candidate(raft)
 
 
-def test_the_hold_that_a_node_reports_ends_when_it_obeys_a_transfer() -> None:
+def test_the_reported_vote_hold_ends_when_a_node_may_obey_a_transfer() -> None:
     raft = raft_of(term=1)
     raft.lease.vote_hold = CONFIG.election_ticks_min
     for left in range(CONFIG.election_ticks_min, -1, -1):
@@ -393,7 +393,7 @@ def test_6_4_1_news_of_a_newer_term_do_not_end_the_promise() -> None:
     assert granted(raft)
 
 
-def test_6_4_1_nor_does_a_candidate_of_that_very_term_get_the_vote() -> None:
+def test_6_4_1_a_candidate_of_the_newer_term_gets_no_vote_during_the_promise() -> None:
     raft = raft_of(term=1)
     raft.step(heartbeat(1))
     raft.step(message(MessageKind.PREVOTE_REPLY, "3", 6))

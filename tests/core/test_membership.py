@@ -50,7 +50,7 @@ def test_a_membership_survives_encoding() -> None:
         [1, [["1", "a:1", 1, "voter"], ["1", "a:2", 2, "voter"]], [], 0],
     ],
 )
-def test_what_is_no_membership_is_refused(value: object) -> None:
+def test_a_malformed_membership_is_refused(value: object) -> None:
     with pytest.raises(ProtocolError):
         Membership.decode(packb(value))
 
@@ -271,7 +271,7 @@ def test_4_1_a_truncated_membership_is_replaced_by_another_at_the_same_place() -
     assert set(raft.known) == {"1", "2", "3"} and not raft.is_voter
 
 
-def test_4_1_one_change_at_a_time() -> None:
+def test_4_1_only_one_change_runs_at_a_time() -> None:
     raft = lead(raft_of())
     obey(raft)
     accept(raft, "2", 1)
@@ -290,7 +290,7 @@ def test_4_1_no_change_before_the_leader_has_committed_in_its_term() -> None:
         raft.propose_change("add", "9", "h:1", 9, 1000)
 
 
-def test_what_is_so_already_changes_nothing() -> None:
+def test_a_change_that_is_already_in_force_adds_no_entry() -> None:
     cluster, leader = ready()
     last = leader.raft.log.last
     raft = leader.raft

@@ -70,7 +70,7 @@ def test_9_6_a_former_leader_with_the_only_complete_log_returns() -> None:
     cluster.run_until(lambda: cluster.leader() is leader, 200)
 
 
-def test_9_6_whoever_asks_in_an_old_term_learns_the_new_one() -> None:
+def test_9_6_a_node_that_asks_in_an_old_term_learns_the_new_one() -> None:
     """Even a node that hears a leader replies, or the asker would stay in the old term forever."""
     raft = raft_of(term=5)
     raft.step(message(MessageKind.HEARTBEAT, "2", 5))

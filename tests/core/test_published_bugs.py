@@ -156,7 +156,7 @@ def test_canonical_raft_279_an_answer_from_an_older_term_counts(seed: int) -> No
     assert cluster.nodes["2"].raft.term == leader.raft.term
 
 
-def test_canonical_raft_279_whoever_asks_in_an_older_term_is_told() -> None:
+def test_canonical_raft_279_a_prevote_in_an_older_term_is_answered_with_the_new_one() -> None:
     """The reverse case: the node with the old term asks first."""
     raft = raft_of(term=8)
     tick(raft, CONFIG.election_ticks_min)
@@ -211,7 +211,7 @@ def test_hashicorp_raft_524_a_server_demoted_while_away_does_not_disturb() -> No
 
 
 @pytest.mark.parametrize("term", [1, 50])
-def test_hashicorp_raft_524_however_high_its_term(term: int) -> None:
+def test_hashicorp_raft_524_a_removed_server_with_a_high_term_does_not_disturb(term: int) -> None:
     """It raised its term before it could be told. Even its VOTE is ignored."""
     _, leader, node = away_while("remove")
     before = leader.raft.term

@@ -326,7 +326,7 @@ def test_6_4_a_question_without_an_answer_fails_in_time() -> None:
     assert obey(raft).failed_reads == [3]
 
 
-def test_6_4_whoever_does_not_lead_refuses() -> None:
+def test_6_4_a_follower_refuses_to_give_a_read_index() -> None:
     raft = raft_of(term=1)
     raft.step(message(MessageKind.READ, "2", 1, context=4))
     raft.step(message(MessageKind.READ, "2", 0, context=5))

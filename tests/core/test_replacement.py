@@ -82,7 +82,7 @@ def test_three_voters_are_left_whatever_happens() -> None:
     assert [m.nid for m in leader.raft.membership.voters] == ["1", "2", "3"]
 
 
-def test_who_cannot_know_removes_nobody() -> None:
+def test_a_leader_without_a_majority_or_a_full_wait_removes_nobody() -> None:
     cluster, leader = ready(5)
     cluster.isolate("1", "2")  # the old leader, with a minority
     cluster.run(3 * SILENT_TICKS)

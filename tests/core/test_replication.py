@@ -71,7 +71,7 @@ def test_3_5_entries_are_taken_only_behind_a_place_that_agrees() -> None:
         ((1,), (0, 0, (2,)), (2,)),
     ],
 )
-def test_3_5_what_contradicts_the_leader_is_cut_and_nothing_else(
+def test_3_5_only_entries_that_contradict_the_leader_are_truncated(
     own: tuple[int, ...], sent: tuple[int, int, tuple[int, ...]], result: tuple[int, ...]
 ) -> None:
     raft = raft_of(own)
@@ -260,7 +260,7 @@ def test_many_proposals_of_a_turn_share_a_message() -> None:
     assert [len(m.entries) for m in sent] == [5]
 
 
-def test_commit_is_told_at_once_to_whoever_holds_it() -> None:
+def test_the_commit_index_is_sent_at_once_to_peers_that_hold_the_entry() -> None:
     raft = caught_up(lead(raft_of()))
     index = propose(raft)
     obey(raft)

@@ -63,7 +63,7 @@ def test_3_10_the_successor_is_brought_up_to_date_first() -> None:
     assert to(obey(raft).send_now, "3", MessageKind.TIMEOUT_NOW)
 
 
-def test_3_10_no_proposals_meanwhile_and_users_are_told() -> None:
+def test_3_10_proposals_are_refused_during_a_transfer() -> None:
     raft = lead(raft_of())
     obey(raft)
     accept(raft, "2", 1)
@@ -77,7 +77,7 @@ def test_3_10_no_proposals_meanwhile_and_users_are_told() -> None:
         raft.propose_change("remove", "3", "", 0, 1000)
 
 
-def test_3_10_given_up_after_an_election_timeout() -> None:
+def test_3_10_a_transfer_is_given_up_after_an_election_timeout() -> None:
     raft = lead(raft_of())
     obey(raft)
     accept(raft, "2", 1)
@@ -123,7 +123,7 @@ def test_3_10_a_successor_asks_nobody_before_it_campaigns() -> None:
     assert [(m.kind, m.flag) for m in work.send_after_sync] == [(MessageKind.VOTE, True)] * 2
 
 
-def test_3_10_who_cannot_lead_is_refused() -> None:
+def test_3_10_a_transfer_to_a_node_that_cannot_lead_is_refused() -> None:
     raft = lead(raft_of(membership=members(3, 1)))
     with pytest.raises(TryAgain, match="not committed anything"):
         raft.transfer("2")
@@ -141,7 +141,7 @@ def test_3_10_who_cannot_lead_is_refused() -> None:
         raft.transfer("3")
 
 
-def test_3_10_one_transfer_at_a_time() -> None:
+def test_3_10_only_one_transfer_runs_at_a_time() -> None:
     raft = lead(raft_of())
     obey(raft)
     accept(raft, "2", 1)

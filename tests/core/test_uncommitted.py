@@ -53,7 +53,7 @@ def test_a_first_batch_of_any_size_is_taken() -> None:
     assert not propose(raft, 1)
 
 
-def test_half_of_it_must_be_committed_before_more_is_taken() -> None:
+def test_proposals_resume_when_half_of_the_backlog_is_committed() -> None:
     raft = ready()
     fill(raft)
     obey(raft)
@@ -102,7 +102,7 @@ def test_the_number_of_entries_is_bounded_too(monkeypatch: pytest.MonkeyPatch) -
     assert propose(raft)
 
 
-def test_what_is_not_committed_stays_in_memory_and_is_counted(
+def test_uncommitted_entries_stay_in_memory_and_are_counted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(log_module, "LOG_CACHE_ENTRIES_MAX", 4)

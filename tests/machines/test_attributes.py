@@ -81,7 +81,7 @@ def test_an_attribute_stays_in_its_process_below_level_4(caplog: pytest.LogCaptu
     assert run.command("tickets.next", "a") == [1, None]  # as on a node that has restarted
 
 
-def test_what_cannot_be_replicated_is_refused_unless_it_is_private() -> None:
+def test_an_attribute_that_cannot_be_replicated_is_refused_unless_it_is_private() -> None:
     run = Bench(Tickets)
     with pytest.raises(CommandError, match="annotate it in the class, as in last: datetime"):
         run.command("tickets.stamp")

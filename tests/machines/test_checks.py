@@ -101,7 +101,7 @@ def make(tmp_path: Path) -> Iterator[Make]:
     uninstall()
 
 
-def test_a_program_with_such_a_write_does_not_start(make: Make) -> None:
+def test_a_program_with_an_impure_write_does_not_start(make: Make) -> None:
     for _ in range(2):  # the second attempt fails too
         with pytest.raises(ConfigError) as refused:
             make(Hasty)
@@ -110,12 +110,12 @@ def test_a_program_with_such_a_write_does_not_start(make: Make) -> None:
         assert stamp.startswith("hasty.stamp uses time.time() (tests/machines/test_checks.py:")
 
 
-def test_what_makes_a_state_of_an_earlier_one_is_part_of_the_writes(make: Make) -> None:
+def test_a_migration_is_checked_like_a_write(make: Make) -> None:
     with pytest.raises(ConfigError, match=r"^grown.migrate uses time.time\(\) [^\n]*$"):
         make(Grown)
 
 
-def test_a_write_is_watched_if_the_node_is_told_so(make: Make) -> None:
+def test_writes_are_checked_at_run_time_on_request(make: Make) -> None:
     run = make(Letters, check=True)
     with pytest.raises(ImpureWrite, match=r"^letters.send uses .* \(test_checks.py:\d+"):
         run("letters.send", "a")
@@ -127,14 +127,14 @@ def test_a_write_is_watched_if_the_node_is_told_so(make: Make) -> None:
     assert run.state()
 
 
-def test_a_function_may_be_an_exception_before_a_write_runs_and_while_it_does(make: Make) -> None:
+def test_an_exempt_function_passes_the_static_and_the_runtime_check(make: Make) -> None:
     run = make(Timed, check=True)
     assert run("timed.add") == 1
     with pytest.raises(ImpureWrite, match=r"^timed.stamp uses"):
         run("timed.stamp")
 
 
-def test_each_read_is_looked_at_if_the_node_is_told_so(make: Make) -> None:
+def test_reads_are_checked_for_changes_on_request(make: Make) -> None:
     run = make(Orders, Stock, check=True)
     run("orders.add", "a", "pen", "3")
     with pytest.raises(CommandError, match=r"orders.spoil changes orders.orders\['a'\] in place"):

@@ -70,7 +70,7 @@ def test_each_item_lies_under_a_key_of_its_own(run: Bench) -> None:
     assert run.node.data == {}
 
 
-def test_what_was_fetched_may_be_changed_in_place(run: Bench) -> None:
+def test_a_fetched_item_may_be_changed_in_place(run: Bench) -> None:
     run("stock.put", "pen", "5")
     run("orders.add", "a", "pen", "3")
     assert run("orders.ship", "a")["state"] == "shipped"
@@ -88,7 +88,7 @@ def test_an_exception_leaves_nothing_half_done(run: Bench) -> None:
     assert run("orders.get", "a")["state"] == "new"
 
 
-def test_what_cannot_be_stored_is_refused_when_it_is_written(run: Bench) -> None:
+def test_an_argument_of_the_wrong_type_is_refused_and_stores_nothing(run: Bench) -> None:
     with pytest.raises(CommandError, match=r"orders.add: amount must be int, not 'three'"):
         run("orders.add", "a", "pen", "three")
     with pytest.raises(CommandError, match=r"orders.put: order must be Order"):
@@ -104,7 +104,7 @@ def test_a_read_that_changes_data_is_refused(run: Bench) -> None:
     assert run("orders.get", "a")["amount"] == 3
 
 
-def test_items_end(run: Bench) -> None:
+def test_items_expire(run: Bench) -> None:
     run("orders.add", "a", "pen", "3")
     run("orders.forget", "a", "10")
     run.time_ms += 9_000
@@ -225,7 +225,7 @@ def test_at_level_2_the_first_write_migrates(tmp_path: Any) -> None:
     assert run.state() == {"prices": {"@version": 2}, "prices.euros": {"pen": 2.5, "ink": 4.5}}
 
 
-def test_what_is_no_machine_is_refused_when_the_node_is_made(tmp_path: Any) -> None:
+def test_an_invalid_machine_is_refused_when_the_node_is_made(tmp_path: Any) -> None:
     class Socket(Machine):
         links: dict[str, socket.socket]
 

@@ -137,7 +137,7 @@ def test_a_reader_gets_the_state_and_then_each_change(world: World) -> None:
     ]  # fmt: skip
 
 
-def test_the_end_of_an_item_is_a_change(world: World) -> None:
+def test_the_expiry_of_an_item_is_a_change(world: World) -> None:
     world("flags.set", "a")
     world("flags.set", "b")
     changes = world.changes()
@@ -240,7 +240,7 @@ def test_data_from_elsewhere_are_a_change_of_everything(world: World) -> None:
     assert next(changes).value["writes"] == 1
 
 
-def test_a_state_of_an_earlier_version_is_told_as_one_of_this(tmp_path: Path) -> None:
+def test_a_state_of_an_earlier_version_is_reported_in_the_current_one(tmp_path: Path) -> None:
     class Names(Machine, name="names"):
         names: dict[str, str]
 
@@ -275,7 +275,7 @@ def test_a_state_of_an_earlier_version_is_told_as_one_of_this(tmp_path: Path) ->
     assert {(c.field, c.key) for c in changed} == {("lists", "a"), ("lists", "b"), ("names", "a")}
 
 
-def test_who_does_not_listen_costs_nothing(world: World) -> None:
+def test_the_feed_records_nothing_without_readers(world: World) -> None:
     world("flags.set", "a")
     assert world.node.machines._work.feed is None
     assert not world.feed._records
@@ -315,7 +315,7 @@ def test_readers_wait_and_end_with_the_node(world: World) -> None:
     assert not world.feed._waiting
 
 
-def test_who_gives_up_may_go_on_later(world: World) -> None:
+def test_a_reader_may_resume_after_a_timeout(world: World) -> None:
     async def follow() -> None:
         changes = world.changes()
         await anext(changes)

@@ -168,7 +168,7 @@ WAYS = [
 
 
 @pytest.mark.parametrize("give_up", WAYS)
-def test_a_machine_s_call_that_is_given_up_takes_no_job(node: Node, give_up: Any) -> None:
+def test_a_cancelled_machine_call_takes_no_job(node: Node, give_up: Any) -> None:
     call = node[Jobs].take()
     wait_until_blocked(node, 1)
     give_up(node, call)
@@ -185,7 +185,7 @@ def test_a_request_that_is_given_up_takes_no_job(node: Node, give_up: Any) -> No
     assert node.request("lpop", "list") == "job"
 
 
-def test_a_client_does_not_take_a_signal_s_timeout_error_for_silence(node: Node) -> None:
+def test_a_client_does_not_take_a_timeout_error_from_a_signal_for_silence(node: Node) -> None:
     def time_out() -> None:
         raise TimeoutError("timed out")
 

@@ -84,7 +84,7 @@ USES: dict[str, tuple[Callable[[], object], str]] = {
 
 
 @pytest.mark.parametrize("what", USES)
-def test_it_refuses_and_names_the_command_the_place_and_the_remedy(what: str) -> None:
+def test_a_refusal_names_the_command_the_place_and_the_remedy(what: str) -> None:
     use, said = USES[what]
     with pytest.raises(ImpureWrite) as refused, guarding("orders.add"):
         use()
@@ -96,7 +96,7 @@ def test_it_refuses_and_names_the_command_the_place_and_the_remedy(what: str) ->
 
 
 @pytest.mark.parametrize("what", USES)
-def test_it_refuses_again(what: str) -> None:
+def test_a_call_site_is_refused_every_time(what: str) -> None:
     """A call site that has run once, inside or outside a write, is still checked the next time."""
     use = USES[what][0]
     for _ in range(3):
@@ -197,7 +197,7 @@ INNOCENT: dict[str, Callable[[], object]] = {
 
 
 @pytest.mark.parametrize("what", INNOCENT)
-def test_what_changes_no_data_may_run(what: str) -> None:
+def test_harmless_calls_are_allowed_in_a_write(what: str) -> None:
     for _ in range(2):
         with guarding("orders.add"):
             INNOCENT[what]()
@@ -252,7 +252,7 @@ def test_code_of_this_package_may_read_the_clock_inside() -> None:
         theirs["read"]()
 
 
-def test_the_dice_of_the_log_may_be_rolled() -> None:
+def test_a_write_may_use_the_seeded_random_generator() -> None:
     from pyraft_fast.worker.data.dice import Dice
 
     with guarding("orders.add"):
@@ -269,7 +269,7 @@ def test_compiled_code_of_this_package_may_read_its_files() -> None:
         open(package / "py.typed", "a").close()
 
 
-def test_an_interrupt_is_no_answer_to_a_refusal() -> None:
+def test_a_keyboard_interrupt_is_not_replaced_by_a_refusal() -> None:
     with pytest.raises(KeyboardInterrupt), guarding("orders.add"):
         try:
             time.time()
@@ -277,7 +277,7 @@ def test_an_interrupt_is_no_answer_to_a_refusal() -> None:
             raise KeyboardInterrupt from None
 
 
-def test_nothing_of_an_object_runs_but_the_call() -> None:
+def test_the_guard_runs_no_hash_or_comparison_of_the_program() -> None:
     """Checking whether a function is forbidden must not run any of the program's code."""
 
     class Sly:
@@ -294,7 +294,7 @@ def test_nothing_of_an_object_runs_but_the_call() -> None:
         assert Sly()() == 3
 
 
-def test_without_calls_only_effects_are_refused() -> None:
+def test_only_effects_are_refused_when_calls_are_not_traced() -> None:
     with guarding("orders.add", calls=False):
         assert sys.getprofile() is None
         assert time.time() and os.environ["PATH"] and random.random() >= 0 and random.Random()

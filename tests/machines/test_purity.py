@@ -446,7 +446,7 @@ def test_a_mistake_is_found_wherever_the_program_has_it(program: Program, what: 
     assert advice in said and "\n" not in said, said
 
 
-def test_it_follows_the_program_and_no_library(program: Program) -> None:
+def test_the_check_follows_modules_of_the_program_but_not_libraries(program: Program) -> None:
     """A helper in another module of the program counts, wherever it is imported."""
     rates = program(
         "import time\ndef now():\n    return time.time()\nTABLE = {}\ndef set(): TABLE['a'] = 1\n",
@@ -464,7 +464,7 @@ def test_it_follows_the_program_and_no_library(program: Program) -> None:
     assert not refusal(program, "return responses[404]", "from http.client import responses\n")
 
 
-def test_each_mistake_is_told(program: Program) -> None:
+def test_every_mistake_in_a_write_is_reported(program: Program) -> None:
     said = refusal(program, "time.time()\nrandom.random()\nfor one in self.names: print(one)")
     lines = said.splitlines()
     assert [line.split(" (")[0] for line in lines] == [
@@ -480,7 +480,7 @@ def test_the_class_is_found_by_the_name_of_the_function(program: Program) -> Non
     assert "the order of self.names" in refusal(program, "list(self.names)", owner=False)
 
 
-def test_what_surrounds_a_class_counts_as_outside(program: Program) -> None:
+def test_variables_of_an_enclosing_function_count_as_outside_state(program: Program) -> None:
     """A machine that is defined in a function can see that function's variables."""
     module = program(
         f"""{HEAD}
@@ -527,7 +527,7 @@ def test_names_that_come_later_are_found_later(program: Program) -> None:
         check_pure(module.Orders.add, "orders.add")
 
 
-def test_a_decorated_write_is_looked_at(program: Program) -> None:
+def test_a_decorated_write_is_checked(program: Program) -> None:
     before = """
 def logged(function):
     @functools.wraps(function)
@@ -594,7 +594,7 @@ def test_functions_that_call_each_other_come_to_an_end(program: Program) -> None
     assert not refusal(program, "f0(1)", "\n".join(lines) + "\n")
 
 
-def test_what_has_no_source_passes() -> None:
+def test_a_function_without_source_passes() -> None:
     names: dict[str, Any] = {"__name__": "nowhere"}
     exec("import time\ndef add(self): return time.time()", names)
     check_pure(names["add"], "orders.add")

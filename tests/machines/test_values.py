@@ -101,7 +101,9 @@ def test_an_int_in_a_float_field_is_no_change() -> None:
         (Point, Point(None), r"m.items\['a'\] as Point: expected int, got None in .x"),
     ],
 )
-def test_what_would_not_come_back_is_refused(kind: Any, value: Any, message: str) -> None:
+def test_a_value_that_would_not_survive_storage_is_refused(
+    kind: Any, value: Any, message: str
+) -> None:
     run = Bench(shelf(kind))
     with pytest.raises(CommandError, match=message):
         run(lambda m: m.items.update(a=value))

@@ -24,7 +24,7 @@ class FailoverKeeper(Keeper):
             self.kept.update(zip(keys, values, strict=True))
 
 
-def test_nobody_keeps_what_is_old_when_the_leader_is_killed(three: Cluster) -> None:
+def test_no_client_caches_a_stale_value_after_the_leader_is_killed(three: Cluster) -> None:
     """A client on each follower caches reads while others write. No stale value may remain."""
     leader = three.leader()
     others = [node for node in three.nodes if node is not leader]

@@ -218,7 +218,7 @@ def test_machines_are_called_as_on_a_node(shop: Cluster, way: str) -> None:
 
 
 @pytest.mark.parametrize("way", sample(1, reversed(WAYS)))
-def test_who_waits_goes_on_at_another_node(shop: Cluster, way: str) -> None:
+def test_a_blocked_call_continues_at_another_node(shop: Cluster, way: str) -> None:
     """Each element reaches one caller, even though the node on which they wait dies."""
     node = shop.follower()
     found: list[Any] = []
@@ -242,7 +242,7 @@ def test_who_waits_goes_on_at_another_node(shop: Cluster, way: str) -> None:
             assert other.call(Stock, "put", "pen", 0) == 0
 
 
-def test_late_is_late_by_the_clock_of_the_cluster(shop: Cluster) -> None:
+def test_the_deadline_of_a_write_follows_the_cluster_clock(shop: Cluster) -> None:
     with Client(shop.nodes[0].addr, **PATIENCE) as client:
         clock = client.command("RAFT.CLOCK")
         late = pytest.raises(redis.ResponseError, match=r"^TOOLATE .* it did not happen")

@@ -73,7 +73,7 @@ print(redis.__version__, "ok")
 
 
 @pytest.mark.parametrize("version", smoke("8", VERSIONS))
-def test_redis_py(three: Cluster, version: str) -> None:
+def test_each_redis_py_works_with_leader_and_follower(three: Cluster, version: str) -> None:
     library = CLIENTS / f"redis-{version}"
     assert library.is_dir(), f"{library} is missing: `make test` installs it"
     for node in (three.leader(), three.follower()):
@@ -99,7 +99,7 @@ def cli(port: int, *words: str, **options: object) -> str:
     return done.stdout + done.stderr
 
 
-def test_redis_cli_one_shot(node: Node) -> None:
+def test_redis_cli_runs_single_commands(node: Node) -> None:
     node.start()
     eventually(node.answers)
     assert cli(node.port, "set", "key", "value") == "OK\n"
@@ -145,7 +145,7 @@ class Terminal:
         return os.waitstatus_to_exitcode(status)
 
 
-def test_redis_cli_interactive_with_hints(node: Node) -> None:
+def test_redis_cli_works_interactively_and_shows_hints(node: Node) -> None:
     node.start()
     eventually(node.answers)
     terminal = Terminal(node.port)

@@ -47,7 +47,7 @@ assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
 
 
 @pytest.mark.parametrize(("how", "said"), [("plain", "joined True"), ("own", "interrupted False")])
-def test_ctrl_c_in_join(tmp_path: Path, how: str, said: str) -> None:
+def test_ctrl_c_during_join_ends_the_program_cleanly(tmp_path: Path, how: str, said: str) -> None:
     addr = f"127.0.0.1:{free_port()}"
     with subprocess.Popen(
         [sys.executable, "-c", CTRL_C, addr, str(tmp_path), how],

@@ -54,7 +54,9 @@ def words_of(block: str) -> list[str]:
     return [line for line in block.splitlines() if line.startswith("pyraft-fast ")]
 
 
-def test_the_page_as_it_is_typed(tmp_path: Path, source: redis.Redis, node: Node) -> None:
+def test_the_commands_on_the_page_work_as_typed(
+    tmp_path: Path, source: redis.Redis, node: Node
+) -> None:
     """Runs the page's blocks in order: a move, a backup, and restores to one node and to three."""
     places = {str(port): str(free_port()) for port in (5020, 5030, 5910)}
     places |= {"5010": str(node.port), "6379": str(port_of(source)), "/var/backups": str(tmp_path)}
@@ -138,7 +140,9 @@ def follow(words: list[str], node: Node, source: redis.Redis) -> None:
         process.wait()
 
 
-def test_what_is_not_taken_over_is_named(tmp_path: Path, source: redis.Redis, node: Node) -> None:
+def test_import_names_the_data_that_it_skips(
+    tmp_path: Path, source: redis.Redis, node: Node
+) -> None:
     node.start("--requirepass", "sesame", "--databases", "2")
     eventually(lambda: node.client(password="sesame").ping())
     ours, there = node.client(password="sesame"), ("--to", node.addr)
@@ -352,7 +356,9 @@ def test_the_state_of_a_programs_own_commands_comes_back(
     assert new.client().lrange("notes", 0, -1) == ["x", "y"]
 
 
-def test_they_speak_tls_on_either_side(nodes: Callable[..., Node], tmp_path: Path) -> None:
+def test_import_and_backup_use_tls_on_either_side(
+    nodes: Callable[..., Node], tmp_path: Path
+) -> None:
     authority = Authority(tmp_path)
     cert, key = authority.sign("node")
     secured, plain = nodes("1"), nodes("2").start()

@@ -269,7 +269,7 @@ async def test_a_start_may_be_cancelled(make: Callable[..., RaftNode], turns: in
 
 @in_loop
 @pytest.mark.smoke
-async def test_who_cannot_start_says_why(make: Callable[..., RaftNode]) -> None:
+async def test_a_failed_start_raises_the_reason(make: Callable[..., RaftNode]) -> None:
     node = make()
     with socket.socket() as other:
         other.bind(("127.0.0.1", node.port))

@@ -95,7 +95,7 @@ def test_every_example_is_tested() -> None:
     assert {path.name for path in EXAMPLES.glob("*.py")} == tested
 
 
-def test_plain_node(tmp_path: Path, ended: list[Cluster]) -> None:
+def test_the_plain_node_example_survives_its_leader(tmp_path: Path, ended: list[Cluster]) -> None:
     cluster = started(tmp_path, "plain_node.py")
     ended.append(cluster)
     leader = cluster.leader()
@@ -163,7 +163,7 @@ def test_url_checker_never_runs_twice_on_a_node(
     assert time.monotonic() - began > 2.5 * every, "four visits of one thread"
 
 
-def test_session_checker(tmp_path: Path, ended: list[Cluster]) -> None:
+def test_the_session_checker_moves_to_the_next_leader(tmp_path: Path, ended: list[Cluster]) -> None:
     cluster = started(tmp_path, "session_checker.py", "--every", "0.2")
     ended.append(cluster)
     leader = cluster.leader()
@@ -305,7 +305,7 @@ def test_jobs_go_on_with_the_nodes_that_live(tmp_path: Path, ended: list[Cluster
     assert cluster.leader().stop() == 0
 
 
-def test_one_command_runs_at_a_time(tmp_path: Path, ended: list[Cluster]) -> None:
+def test_the_lock_example_runs_one_command_at_a_time(tmp_path: Path, ended: list[Cluster]) -> None:
     cluster = started(tmp_path, "locks.py")
     ended.append(cluster)
     nodes, diary = ",".join(node.addr for node in cluster.nodes), tmp_path / "diary"

@@ -55,7 +55,7 @@ def test_a_program_without_logging_ends_with_a_status_and_the_reason(
     assert out == ("goes on\n" if way == "busy" else "")
 
 
-def test_a_program_that_looks_decides_itself(tmp_path: Path) -> None:
+def test_a_program_that_reads_the_exit_status_chooses_its_own(tmp_path: Path) -> None:
     way = "node.start(); node.join(); print(node.exit_status, node.exit_reason)"
     status, out, said = end_of(tmp_path, way)
     assert (status, out) == (0, f"1 {REASON}\n")
@@ -86,7 +86,7 @@ def test_a_node_that_cannot_start_in_a_thread(tmp_path: Path) -> None:
     assert f"port {port}" in said.splitlines()[-1]
 
 
-def test_what_callbacks_raise_is_seen_without_logging(tmp_path: Path) -> None:
+def test_exceptions_of_callbacks_are_shown_without_logging(tmp_path: Path) -> None:
     way = (
         "node.worker.handler['on_ready'] = lambda node: node.nonsense\n"
         "node.worker.handler['on_leader'] = lambda node: node.shutdown()\nnode.run()"

@@ -32,7 +32,9 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 @pytest.mark.parametrize("fault", smoke("kill_leader", FAULTS))
-def test_what_clients_saw_is_linearizable(cluster: Cluster, fault: str, judged: Judged) -> None:
+def test_histories_are_linearizable_under_each_fault(
+    cluster: Cluster, fault: str, judged: Judged
+) -> None:
     dice = random.Random(f"{SEED} {fault}")
     verdict = one_round(
         cluster, fault, [FAULTS[fault]], dice, STALL_SECONDS, think_seconds=THINK_SECONDS

@@ -71,7 +71,7 @@ def test_a_program_may_change_its_folder_while_a_node_runs(
     assert node.request("get", "other", strict=True) == "value"
 
 
-def test_who_joins_after_a_refused_start_does_not_wait(make: Maker) -> None:
+def test_join_returns_at_once_after_a_refused_start(make: Maker) -> None:
     node = make()
     with socket.create_server(("127.0.0.1", node.port)):
         with pytest.raises(StartError, match=str(node.port)):
@@ -88,7 +88,7 @@ class Asked(RaftNode):
         self.begun = True
 
 
-def test_a_callback_that_is_a_coroutine_function_is_said(
+def test_a_callback_that_is_a_coroutine_function_is_reported(
     make: Maker, caplog: pytest.LogCaptureFixture
 ) -> None:
     node = make(Asked)
@@ -99,7 +99,7 @@ def test_a_callback_that_is_a_coroutine_function_is_said(
     assert not hasattr(node, "begun")
 
 
-def test_a_folder_with_files_of_other_nodes_only_is_said(
+def test_a_folder_with_only_the_files_of_other_nodes_is_reported(
     make: Maker, caplog: pytest.LogCaptureFixture
 ) -> None:
     first = make()
@@ -118,14 +118,14 @@ def test_a_folder_with_files_of_other_nodes_only_is_said(
     assert "has no files" not in caplog.text
 
 
-def test_a_member_list_of_the_node_alone_is_said(
+def test_a_member_list_with_only_the_node_itself_is_reported(
     make: Maker, caplog: pytest.LogCaptureFixture
 ) -> None:
     make(nid="2", ensemble={"2": "127.0.0.1:9"}).start()
     assert "the member list names node 2 itself and nobody else" in caplog.text
 
 
-def test_a_listed_node_of_another_cluster_is_said(
+def test_a_listed_node_of_another_cluster_is_reported(
     make: Maker, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Two nodes that each started alone do not merge when one later lists the other."""
@@ -142,14 +142,14 @@ def test_a_listed_node_of_another_cluster_is_said(
     assert "empty the folder of one and start it with -e" in caplog.text
 
 
-def test_where_clients_are_served_is_said(make: Maker, caplog: pytest.LogCaptureFixture) -> None:
+def test_the_client_address_is_logged(make: Maker, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO", "pyraft_fast")
     port = free_port()
     make(addr=f"localhost:{port}").start()
     assert f"serves clients at 127.0.0.1:{port}" in caplog.text
 
 
-def test_an_address_that_is_every_address_is_said(
+def test_advertising_the_wildcard_address_causes_a_warning(
     make: Maker, caplog: pytest.LogCaptureFixture
 ) -> None:
     make(addr=f"0.0.0.0:{free_port()}").start()
@@ -200,7 +200,7 @@ def test_a_folder_relative_to_one_that_is_gone_is_refused(
         (["-a", "127.0.0.1:5010", "--dir", ""], "folder is empty"),
     ],
 )
-def test_what_cannot_be_used_is_named(words: list[str], said: str, tmp_path: Path) -> None:
+def test_unusable_arguments_are_named(words: list[str], said: str, tmp_path: Path) -> None:
     done = run(*words, cwd=tmp_path)
     assert done.returncode == 2, done
     assert said in done.stderr.splitlines()[-1]

@@ -98,7 +98,7 @@ def settled(three: Cluster, amount: int) -> bool:
     return True
 
 
-def test_all_nodes_tell_the_same_also_across_their_restarts(three: Cluster) -> None:
+def test_all_nodes_report_the_same_changes_across_restarts(three: Cluster) -> None:
     dice = random.Random(1)
     for node in three.nodes * 2:
         write(three, dice, 60)
@@ -119,7 +119,7 @@ def test_all_nodes_tell_the_same_also_across_their_restarts(three: Cluster) -> N
         assert sorted(lines, key=lambda line: place(line[0])) == lines
 
 
-def test_a_node_that_gets_its_data_from_others_tells_all_of_it(three: Cluster) -> None:
+def test_a_node_that_catches_up_reports_the_whole_state_to_its_readers(three: Cluster) -> None:
     dice = random.Random(2)
     write(three, dice, 20)
     node = three.follower()

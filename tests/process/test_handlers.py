@@ -254,7 +254,7 @@ def test_a_handler_that_raises_is_an_error_and_its_change_stays_everywhere(
     alike(shared)
 
 
-def test_time_and_dice_are_the_same_on_every_node(shared: Cluster) -> None:
+def test_time_and_random_numbers_are_the_same_on_every_node(shared: Cluster) -> None:
     began = time.time()
     for node in shared.nodes:
         ask(node, "dice")
@@ -291,7 +291,7 @@ def test_deadlines_from_handlers(shared: Cluster) -> None:
     alike(shared)
 
 
-def test_what_handlers_store_can_be_read_by_built_in_commands(shared: Cluster) -> None:
+def test_built_in_commands_read_the_values_of_handlers(shared: Cluster) -> None:
     leader, follower = shared.leader(), shared.follower()
     ask(leader, "put", "a_list", "['x', 'y', 'z']")
     ask(leader, "put", "a_hash", "{'f': 'v', 'g': '2'}")
@@ -315,7 +315,7 @@ def test_what_handlers_store_can_be_read_by_built_in_commands(shared: Cluster) -
     alike(shared)
 
 
-def test_what_handlers_store_survives_snapshot_and_restart(shared: Cluster) -> None:
+def test_values_of_handlers_survive_snapshot_and_restart(shared: Cluster) -> None:
     follower = shared.follower()
     for key, text in {
         "kept_float": "0.1",
@@ -363,7 +363,7 @@ def test_what_handlers_store_survives_snapshot_and_restart(shared: Cluster) -> N
         ("quit_after_send", b"$3\r\nbye\r\n(closed)", b"$3\r\nbye\r\n(closed)"),
     ],
 )
-def test_what_a_handler_returns_on_the_wire(
+def test_return_values_of_handlers_are_encoded_for_both_protocols(
     shared: Cluster, name: str, two: bytes, three: bytes
 ) -> None:
     leader, follower = shared.nodes[0], shared.nodes[1]
@@ -426,7 +426,7 @@ def test_a_value_that_cannot_be_kept_is_refused_and_snapshots_go_on(shared: Clus
     alike(shared)
 
 
-def test_what_one_node_lacks_is_refused_by_its_name_until_it_has_it(fresh: Cluster) -> None:
+def test_a_command_is_refused_until_every_node_has_its_handler(fresh: Cluster) -> None:
     without = fresh.follower()
     for node in fresh.nodes:
         if node is not without:

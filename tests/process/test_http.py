@@ -213,7 +213,7 @@ def test_a_page_that_is_open_does_not_hold_up_the_end(web: tuple[Node, int]) -> 
         ask(port, "/livez")
 
 
-def test_the_page_in_a_browser(web: tuple[Node, int], tmp_path: Path) -> None:
+def test_the_status_page_renders_in_a_browser(web: tuple[Node, int], tmp_path: Path) -> None:
     browser = shutil.which("chromium") or shutil.which("google-chrome")
     if browser is None:
         pytest.skip("no chromium here")

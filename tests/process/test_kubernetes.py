@@ -39,7 +39,7 @@ def test_kubernetes_takes_the_manifests(version: str) -> None:
         kubernetes_validate.validate(document, version, strict=True)
 
 
-def test_what_the_manifests_name_exists() -> None:
+def test_names_in_the_manifests_refer_to_existing_objects() -> None:
     """Schemas do not check that a name is the same in two places."""
     found = {(one["kind"], one["metadata"]["name"]): one for one in documents()}
     spec = stateful_set()["spec"]

@@ -76,7 +76,7 @@ def test_flags_that_cannot_be_used_end_with_status_2(
     assert "error:" in capsys.readouterr().err
 
 
-def test_host_name_as_id(nodes: Callable[..., Node]) -> None:
+def test_the_host_name_can_serve_as_the_node_id(nodes: Callable[..., Node]) -> None:
     node = nodes("1")
     node.start("-i", "HOSTNAME")
     eventually(lambda: node.client().set("key", "value"), what=node.text)
@@ -84,7 +84,7 @@ def test_host_name_as_id(nodes: Callable[..., Node]) -> None:
 
 
 @pytest.mark.usefixtures("handlers_kept")
-def test_port_only(
+def test_a_node_with_only_a_port_keeps_its_id_when_its_address_changes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The node keeps its files even if the machine gets a new address."""
@@ -133,7 +133,7 @@ def members(node: Node) -> dict[str, str]:
     return {nid: peer["addr"] for nid, peer in known["peers"].items()}
 
 
-def test_add_node_and_del_node_of_the_node_object(tmp_path: Path) -> None:
+def test_a_program_calls_add_node_and_del_node(tmp_path: Path) -> None:
     ports = free_port(), free_port()
     one = RaftNode("1", f"127.0.0.1:{ports[0]}", folder=str(tmp_path / "1"))
     nowhere = f"127.0.0.1:{free_port()}"

@@ -112,7 +112,7 @@ def test_nodes_stay_below_their_limit_and_equal_when_the_leader_dies(three: Clus
         assert int(three.leader().info("stats")["evicted_keys"]) > 0
 
 
-def test_a_limit_below_what_is_used(three: Cluster) -> None:
+def test_a_limit_below_the_used_memory_refuses_writes_or_evicts_keys(three: Cluster) -> None:
     first, second, _ = three.nodes
     with first.client() as client, second.client() as other:
         for turn in range(10):

@@ -157,7 +157,7 @@ def test_a_node_is_an_open_object(make: Maker) -> None:
 # Requests
 
 
-def test_request_propose_and_their_ways_to_fail(make: Maker) -> None:
+def test_request_and_propose_return_values_or_errors(make: Maker) -> None:
     node = led(make())
     assert node.request("SET", "key", "value") is True
     assert node.request("get", "key") == "value"
@@ -202,7 +202,7 @@ def test_words_of_requests_keep_their_types(make: Maker) -> None:
     assert [type(word) for word in seen[0]] == [type(word) for word in words]
 
 
-def test_futures_of_leader_and_follower(pair: tuple[RaftNode, RaftNode]) -> None:
+def test_futures_complete_on_leader_and_follower(pair: tuple[RaftNode, RaftNode]) -> None:
     for number, node in enumerate(pair):
         asked = node.request_async("set", f"k{number}", "v")
         assert isinstance(asked, Future)
@@ -342,7 +342,7 @@ def test_callbacks_of_a_subclass_and_one_that_raises(
 # What a node shows
 
 
-def test_attributes_of_leader_and_follower(pair: tuple[RaftNode, RaftNode]) -> None:
+def test_attributes_describe_leader_and_follower(pair: tuple[RaftNode, RaftNode]) -> None:
     leader, follower = pair
     assert (leader.nid, leader.addr) == ("1", f"127.0.0.1:{leader.port}")
     assert (leader.ip, leader.port) == ("127.0.0.1", int(leader.addr.split(":")[1]))
@@ -411,7 +411,7 @@ def test_log_lines_have_pyrafts_prefix(make: Maker, caplog: pytest.LogCaptureFix
 # Snapshots
 
 
-def test_checkpoint_and_load(make: Maker, tmp_path: Path) -> None:
+def test_a_new_node_loads_a_checkpoint(make: Maker, tmp_path: Path) -> None:
     node = led(make("1"))
     node.request("set", "key", "value", strict=True)
     node.request("rpush", "list", "a", "b", strict=True)

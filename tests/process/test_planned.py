@@ -110,14 +110,14 @@ STOPS = {
         ],
     ),
 )
-def test_a_node_stops(three: Cluster, who: str, way: str) -> None:
+def test_stopping_a_node_leaves_no_write_in_doubt(three: Cluster, who: str, way: str) -> None:
     node = getattr(three, who)()
     other = next(each for each in three.nodes if each is not node)
     counters = counted([node, other], lambda: STOPS[way](node))
     check(counters, other)
 
 
-def test_a_node_alone_stops(node: Node) -> None:
+def test_stopping_a_single_node_leaves_no_write_in_doubt(node: Node) -> None:
     node.start()
     eventually(node.answers)
     counters = counted([node], node.stop)
@@ -126,7 +126,7 @@ def test_a_node_alone_stops(node: Node) -> None:
     check(counters, node)
 
 
-def test_all_stop(three: Cluster) -> None:
+def test_stopping_all_nodes_leaves_no_write_in_doubt(three: Cluster) -> None:
     """Each node needs the others until its last write is answered."""
 
     def stop() -> None:

@@ -36,7 +36,7 @@ DOCS = ROOT / "docs"
 BLOCKS = re.findall(r"```sh\n(.*?)```", (DOCS / "production.md").read_text(), re.DOTALL)
 
 
-def test_each_command_on_the_page(tmp_path: Path) -> None:
+def test_every_command_on_the_production_page_works(tmp_path: Path) -> None:
     ports = {name: free_port() for name in ("6379", "5010", "5020", "5030", "8010", "8020", "8030")}
     text = "\n".join(BLOCKS)
     assert all(name in text for name in ports)
@@ -119,7 +119,7 @@ def test_a_new_secret_takes_effect_under_systemd_after_a_restart(node: Node) -> 
         assert node.stop() == 0
 
 
-def test_the_first_steps_when_something_is_wrong(node: Node) -> None:
+def test_the_first_commands_on_the_troubleshooting_page_work(node: Node) -> None:
     (text,) = re.findall(r"```sh\n(.*?)```", (DOCS / "troubleshooting.md").read_text(), re.DOTALL)
     ports = {"5010": node.port, "8010": free_port()}
     node.start("--http", f":{ports['8010']}")

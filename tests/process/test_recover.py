@@ -149,7 +149,7 @@ def test_an_old_member_joins_when_it_was_emptied(three: Cluster, tmp_path: Path)
         moved.cleanup()
 
 
-def test_an_id_that_has_no_files_there_is_said_and_leaves_none(node: Node) -> None:
+def test_an_unknown_node_id_is_reported_and_creates_no_files(node: Node) -> None:
     node.start()
     eventually(node.answers)
     node.stop()

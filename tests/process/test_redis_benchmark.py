@@ -39,7 +39,7 @@ def benchmark(port: int, flags: list[str]) -> str:
 
 
 @pytest.mark.parametrize("name", sample(1, RUNS))
-def test_whole_run_against_leader_and_follower(three: Cluster, name: str) -> None:
+def test_the_whole_benchmark_runs_against_leader_and_follower(three: Cluster, name: str) -> None:
     for node in (three.leader(), three.follower()):
         output = benchmark(node.port, RUNS[name])
         for test in ("PING_INLINE", "SET", "LRANGE_600", "MSET (10 keys)"):

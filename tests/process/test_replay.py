@@ -104,7 +104,7 @@ def test_both_programs_are_compared_command_by_command(shop: Shop) -> None:
         ('"by": "post"', '"by": list({"post", "van", "bike", "ship"})'),
     ],
 )
-def test_what_breaks_the_rules_for_handlers_shows(shop: Shop, old: str, new: str) -> None:
+def test_replay_notices_a_handler_that_breaks_the_rules(shop: Shop, old: str, new: str) -> None:
     done = shop.replay("--program", shop.program(old, new))
     assert done.returncode == 1, done.stderr
 
@@ -134,7 +134,7 @@ def test_an_earlier_version_runs_what_the_log_means(shop: Shop) -> None:
     assert shop.replay("--program", f"{path}{FLAGS}").returncode == 1
 
 
-def test_what_cannot_be_compared_is_said(shop: Shop, tmp_path: Path) -> None:
+def test_replay_reports_files_that_it_cannot_compare(shop: Shop, tmp_path: Path) -> None:
     copy = tmp_path / "copy"
     shutil.copytree(shop.folder, copy)
     (log,) = copy.glob("*.log")
@@ -170,7 +170,7 @@ def test_a_program_that_does_not_get_there_says_why(shop: Shop, text: str, said:
 
 
 @pytest.mark.smoke
-def test_wrong_flags(shop: Shop, capsys: pytest.CaptureFixture[str]) -> None:
+def test_wrong_flags_are_refused(shop: Shop, capsys: pytest.CaptureFixture[str]) -> None:
     folder = str(shop.folder)
     for words, said in (
         ([folder], "--program"),

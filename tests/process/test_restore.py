@@ -43,7 +43,7 @@ def await_data(cluster: Cluster, **data: str) -> None:
     eventually(has(cluster.nodes, **data), SECONDS, cluster.tails)
 
 
-def test_the_same_command_on_all_restores_and_then_just_goes_on(
+def test_the_load_flag_restores_all_nodes_once_and_is_then_ignored(
     three: Cluster, backup: Path
 ) -> None:
     for node in three.nodes:

@@ -33,7 +33,7 @@ def rig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rig]:
 
 
 @pytest.mark.parametrize("kind", ON_RIGS)
-def test_what_clients_saw_is_linearizable(rig: Rig, kind: str, judged: Judged) -> None:
+def test_histories_are_linearizable_under_each_fault(rig: Rig, kind: str, judged: Judged) -> None:
     dice = random.Random(f"{SEED} {kind}")
     timely = kind in PARTITIONS
     verdict = one_round(

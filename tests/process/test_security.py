@@ -161,7 +161,7 @@ def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secured]:
 
 
 @pytest.mark.smoke
-def test_clients_with_tls(secured: Secured) -> None:
+def test_redis_clients_connect_with_tls_and_a_certificate(secured: Secured) -> None:
     files = secured.files("client")
     long = os.urandom(3_000_000)
     for node, port in zip(secured.cluster.nodes, secured.ports, strict=True):
@@ -195,7 +195,7 @@ async def ask_with_urls(secured: Secured) -> None:
 
 
 @pytest.mark.smoke
-def test_our_own_clients_with_tls(secured: Secured) -> None:
+def test_our_own_clients_connect_with_tls(secured: Secured) -> None:
     asyncio.run(ask_with_urls(secured))
     context = secured.authority.context("own")
     with Client([f"127.0.0.1:{port}" for port in secured.ports], tls=context) as client:
@@ -236,7 +236,7 @@ def test_a_new_certificate_is_taken_and_a_broken_one_is_not(secured: Secured) ->
         client.config_set("tls-auth-clients", "yes")
 
 
-def test_a_node_whose_clients_all_speak_tls(node: Node, tmp_path: Path) -> None:
+def test_a_node_can_serve_tls_clients_only(node: Node, tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     cert, key = authority.sign("node")
     node.start(
@@ -258,7 +258,9 @@ def test_a_node_whose_clients_all_speak_tls(node: Node, tmp_path: Path) -> None:
     assert node.stop() == 0
 
 
-def test_what_cannot_be_used_is_named_at_the_start(node: Node, tmp_path: Path) -> None:
+def test_unusable_secrets_and_certificates_are_named_at_the_start(
+    node: Node, tmp_path: Path
+) -> None:
     short = tmp_path / "short"
     short.write_text("1234\n")
     for flags, why in [

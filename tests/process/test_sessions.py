@@ -53,7 +53,7 @@ def test_run_raft_module_starts_a_node(nodes: Callable[..., Node]) -> None:
     assert telnet(node.port, "set key value") == [b"+OK\r\n"]
 
 
-def test_three_nodes_with_ids_write_here_read_there(three: Cluster) -> None:
+def test_a_write_at_one_of_three_nodes_is_read_at_another(three: Cluster) -> None:
     leader, follower = three.leader(), three.follower()
     assert telnet(leader.port, "set key value", "get key")[0] == b"+OK\r\n"
     assert telnet(follower.port, "get key") == [b"$5\r\nvalue\r\n"]
@@ -61,7 +61,7 @@ def test_three_nodes_with_ids_write_here_read_there(three: Cluster) -> None:
     assert telnet(leader.port, "get key") == [b"$11\r\nother value\r\n"]
 
 
-def test_three_nodes_listed_without_ids(nodes: Callable[..., Node]) -> None:
+def test_three_nodes_that_are_listed_without_ids_form_a_cluster(nodes: Callable[..., Node]) -> None:
     """-e 127.0.0.1:5020,127.0.0.1:5030: the ids are learned."""
     made = [nodes("1"), nodes("2"), nodes("3")]
     for node in made:
@@ -84,7 +84,7 @@ def test_cluster_grows_from_one_to_three_naming_one_member(nodes: Callable[..., 
     eventually(lambda: third.info()["raft_voters"] == "1,2,3")
 
 
-def test_checkpoint_and_start_from_it(nodes: Callable[..., Node]) -> None:
+def test_a_new_cluster_starts_from_a_checkpoint(nodes: Callable[..., Node]) -> None:
     old = nodes("1").start()
     eventually(old.answers)
     assert telnet(old.port, "set key value", "checkpoint") == [b"+OK\r\n", b"+OK\r\n"]
@@ -96,7 +96,9 @@ def test_checkpoint_and_start_from_it(nodes: Callable[..., Node]) -> None:
     eventually(lambda: telnet(other.port, "get key") == [b"$5\r\nvalue\r\n"], what=other.text)
 
 
-def test_start_from_a_snapshot_of_pyraft(nodes: Callable[..., Node], tmp_path: Path) -> None:
+def test_a_node_starts_from_a_snapshot_of_pyraft(
+    nodes: Callable[..., Node], tmp_path: Path
+) -> None:
     old = tmp_path / "raft_1_1586000000_3.dat"
     old.write_text(
         "{'key': 'value', 'list': ['a', 'b'], 'hash': {'f': 'v'}, 'ttl': {'key': 4102444800.0}, "

@@ -32,7 +32,7 @@ def written(pipe: redis.client.Pipeline) -> bool:
 
 
 @pytest.mark.parametrize(("megabytes", "size", "times"), [(60, 1_000_000, 200), (20, 100, 200_000)])
-def test_more_is_written_than_there_is_room_for(
+def test_a_node_takes_more_writes_than_its_volume_holds(
     node: Node, megabytes: int, size: int, times: int
 ) -> None:
     """Large values, and many small ones."""

@@ -289,7 +289,7 @@ def test_a_member_of_another_version_than_the_leader_is_removed(
 
 
 @pytest.mark.timeout(600)
-def test_what_is_new_raises_the_level_and_then_the_released_version_names_why_it_cannot_go_on(
+def test_a_new_command_raises_the_level_and_the_old_release_explains_why_it_stops(
     of_release: Callable[[str], Cluster], tmp_path: Path
 ) -> None:
     made = of_release(THEIRS)

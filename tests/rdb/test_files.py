@@ -9,7 +9,7 @@ from pyraft_fast.rdb.files import Key, Library
 from tests.rdb.files import entries, named
 
 
-def test_all_that_stands_between_keys() -> None:
+def test_metadata_between_keys_is_read_or_skipped() -> None:
     body = (
         b"\xfa\x09redis-ver\x057.2.4" + b"\xfa\x05ctime\xc2\x00\x00\x00\x01"
         + b"\xf7\x81" + b"m" * 8 + b"\x02\x02\x05\x03abc\x00"  # of a module
@@ -41,6 +41,6 @@ def test_all_that_stands_between_keys() -> None:
         (b"REDIS0011", named("a", b"\x63\x01a"), "unknown type 99"),
     ],
 )
-def test_what_is_wrong_is_said(head: bytes, body: bytes, said: str) -> None:
+def test_a_damaged_file_is_refused_with_the_reason(head: bytes, body: bytes, said: str) -> None:
     with pytest.raises(BadPayload, match=said):
         entries(body, head)

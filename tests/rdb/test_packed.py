@@ -121,7 +121,7 @@ def test_numbers_of_elements_are_not_believed() -> None:
             read(form, b"\x81" + b"\xff" * 8 + b"\x01a")
 
 
-def test_packed_texts() -> None:
+def test_compressed_texts_are_unpacked_or_refused() -> None:
     assert unpack(b"\x00a\xe0\xf6\x00", 256) == b"a" * 256
     assert unpack(b"\x02abc\x20\x02", 6) == b"abcabc"
     for data, size in (
@@ -139,7 +139,7 @@ def test_the_checksum_is_that_of_redis_in_pieces_too() -> None:
         assert crc64(data[cut:], crc64(data[:cut])) == crc64(data)
 
 
-def test_what_is_written_is_read() -> None:
+def test_written_values_are_read_back() -> None:
     for value in (
         ("string", EDGES[-2]), ("list", EDGES), ("set", EDGES), ("zset", ["a", 1.5, "b", -0.0]),
         ("hash", dict.fromkeys(EDGES, "x" * 70)),

@@ -49,7 +49,7 @@ def test_a_lock_has_one_owner_and_a_higher_token_each_time(run: Bench) -> None:
     assert run("locks.take", "a", "bob") == 3
 
 
-def test_a_lease_ends_where_nobody_renews_it(run: Bench) -> None:
+def test_a_lease_ends_unless_it_is_renewed(run: Bench) -> None:
     run("locks.take", "a", "ann", "5")
     run.time_ms += 4_000
     assert run("locks.renew", "a", "ann", "5") == 1
@@ -69,7 +69,7 @@ def test_an_election_awaits_the_next_leader(run: Bench) -> None:
     assert run("locks.holder", "leader", "1", "60") == {"owner": "bob", "token": 2}
 
 
-def test_threads_have_it_one_after_the_other(tmp_path: Path) -> None:
+def test_threads_hold_a_lock_one_after_the_other(tmp_path: Path) -> None:
     inside: list[int] = []
 
     def work(node: RaftNode) -> None:
@@ -89,7 +89,7 @@ def test_threads_have_it_one_after_the_other(tmp_path: Path) -> None:
     assert len(inside) == 80
 
 
-def test_coroutines_have_it_in_the_order_of_their_coming(tmp_path: Path) -> None:
+def test_coroutines_get_a_lock_in_the_order_of_their_arrival(tmp_path: Path) -> None:
     order = []
 
     async def work(node: RaftNode, number: int) -> None:
@@ -134,7 +134,7 @@ def test_a_lock_that_was_lost_says_so_at_the_end(tmp_path: Path) -> None:
             raise KeyError("what went wrong in the block counts more")
 
 
-def test_who_was_cancelled_while_it_waited_does_not_get_it(tmp_path: Path) -> None:
+def test_a_cancelled_waiter_does_not_get_the_lock(tmp_path: Path) -> None:
     async def main(node: RaftNode) -> None:
         async def hope() -> None:
             async with Lock(node, "a"):
@@ -176,7 +176,7 @@ class Leaderless:
         return getattr(self.locks, name)
 
 
-def test_who_waits_for_a_lock_waits_for_a_leader_too(tmp_path: Path) -> None:
+def test_waiting_for_a_lock_outlasts_an_election(tmp_path: Path) -> None:
     with started(tmp_path, Locks) as node:
         with Lock(Leaderless(node, 2), "a", wait=60) as lock:
             assert lock.is_held

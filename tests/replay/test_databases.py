@@ -57,7 +57,7 @@ def run(watcher: Any, node: FakeNode) -> None:
     watcher.watch(row)(node, ["set", "k", "other"])
 
 
-def test_who_looks_at_every_command_sees_the_keys_of_its_database() -> None:
+def test_a_trace_sees_the_keys_in_the_database_of_each_command() -> None:
     node = filled("old")
     trace = Trace(node.store, [0], [(3, "k"), "k"])
     run(trace, node)

@@ -45,13 +45,13 @@ def test_the_keys_that_differ_are_found_whatever_their_order(
         ({1, 2}, [], ("", "{1, 2}", "[]")),
     ],
 )
-def test_where_two_values_begin_to_differ(
+def test_the_first_difference_between_two_values_is_found(
     before: Any, after: Any, wanted: tuple[str, str, str]
 ) -> None:
     assert difference(pack_value(before), pack_value(after)) == wanted
 
 
-def test_notes_tell_what_a_command_changed_and_what_it_only_looked_at() -> None:
+def test_changed_keys_are_told_apart_from_keys_that_were_only_read() -> None:
     notes = Notes()
     data = Keyspace(notes)
     data.update(text="a", one=[1], other=[2], gone=3)

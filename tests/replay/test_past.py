@@ -64,7 +64,7 @@ def test_the_log_goes_on_from_those_snapshots_that_it_reaches(tmp_path: Path) ->
     assert [index for index, _ in entries(past, 250)] == list(range(251, 301))
 
 
-def test_what_was_there_before_the_log_began_anew_does_not_count(tmp_path: Path) -> None:
+def test_entries_from_before_a_reset_of_the_log_are_ignored(tmp_path: Path) -> None:
     wal = log_in(tmp_path)
     append(wal, 1, 30, commit=10)
     kept = {path: path.read_bytes() for path in tmp_path.glob("*.log")}

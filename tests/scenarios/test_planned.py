@@ -57,7 +57,7 @@ def assert_no_doubt(cluster: Cluster, counters: list[Counter], refusing: list[No
 
 @pytest.mark.parametrize("way", ["signal", "command"])
 @pytest.mark.parametrize("role", ["leader", "follower"])
-def test_a_node_stops(cluster: Cluster, role: str, way: str) -> None:
+def test_stopping_a_node_leaves_no_write_in_doubt(cluster: Cluster, role: str, way: str) -> None:
     node = getattr(cluster, role)()
 
     def stop() -> None:
@@ -71,7 +71,7 @@ def test_a_node_stops(cluster: Cluster, role: str, way: str) -> None:
 
 
 @pytest.mark.parametrize("size", [1, 3])
-def test_all_nodes_stop(size: int) -> None:
+def test_stopping_all_nodes_leaves_no_write_in_doubt(size: int) -> None:
     """Each node needs the others until its last write is answered."""
     with Cluster(size) as cluster:
 
@@ -85,7 +85,7 @@ def test_all_nodes_stop(size: int) -> None:
         assert_no_doubt(cluster, counters, cluster.nodes)
 
 
-def test_the_leadership_is_handed_over(cluster: Cluster) -> None:
+def test_a_transfer_of_leadership_leaves_no_write_in_doubt(cluster: Cluster) -> None:
     def transfer() -> None:
         for _ in range(3):
             old = cluster.client()
@@ -97,7 +97,7 @@ def test_the_leadership_is_handed_over(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("role", ["leader", "follower"])
-def test_a_member_is_removed(cluster: Cluster, role: str) -> None:
+def test_removing_a_member_leaves_no_write_in_doubt(cluster: Cluster, role: str) -> None:
     node = getattr(cluster, role)()
 
     def remove() -> None:

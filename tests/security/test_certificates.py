@@ -58,7 +58,7 @@ def test_the_message_names_the_file_and_the_cause(
         check_files(settings(authority))
 
 
-def test_files_that_were_mixed_up(authority: Authority) -> None:
+def test_swapped_certificate_and_key_files_are_named(authority: Authority) -> None:
     cert, key = authority.sign("other")
     for given, said in [
         ({"tls_cert_file": key, "tls_key_file": cert}, "swap --tls-cert-file"),
@@ -76,7 +76,7 @@ def test_one_file_from_windows_may_hold_both(authority: Authority) -> None:
     assert check_files(settings(authority, tls_key_file=cert)) == []
 
 
-def test_a_key_with_a_password(authority: Authority) -> None:
+def test_an_encrypted_key_needs_its_password(authority: Authority) -> None:
     command = "openssl pkey -in node.key -aes128 -passout pass:sesame -out locked.key"
     subprocess.run(command.split(), cwd=authority.folder, check=True)
     key = authority.folder / "locked.key"

@@ -122,7 +122,7 @@ async def until(condition: Callable[[], object]) -> None:
         await asyncio.sleep(0.002)
 
 
-def test_what_is_sent_arrives_and_the_end_is_answered(runs: Runs, tmp_path: Path) -> None:
+def test_data_pass_both_ways_and_a_half_close_is_answered(runs: Runs, tmp_path: Path) -> None:
     world = World(tmp_path)
     sent = bytes(range(256)) * 4000
 
@@ -141,7 +141,7 @@ def test_what_is_sent_arrives_and_the_end_is_answered(runs: Runs, tmp_path: Path
     runs(world, test())
 
 
-def test_who_pauses_gets_nothing_and_all_of_it_later(runs: Runs, tmp_path: Path) -> None:
+def test_a_paused_reader_gets_all_data_when_it_resumes(runs: Runs, tmp_path: Path) -> None:
     world = World(tmp_path)
     world.echo = Echo(stops_at=10_000)
 

@@ -77,7 +77,7 @@ def port(world: World) -> Iterator[Port]:
     port.port.close()
 
 
-def test_clients_come_in_and_stay_when_nobody_else_may(world: World, port: Port) -> None:
+def test_connected_clients_stay_when_the_listener_closes(world: World, port: Port) -> None:
     clients = [port.connect() for _ in range(100)]
     assert all(port.serves(client) for client in clients)
     option = port.made[0].transport.get_extra_info("socket").getsockopt
@@ -155,7 +155,7 @@ def test_closing_ends_a_connection_that_was_just_accepted(world: World, port: Po
     assert client.recv(1) == b""
 
 
-def test_what_cannot_be_served_is_closed(
+def test_a_connection_is_closed_if_its_setup_fails(
     world: World, port: Port, caplog: pytest.LogCaptureFixture
 ) -> None:
     def fail() -> Any:

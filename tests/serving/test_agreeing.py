@@ -39,7 +39,7 @@ def test_with_the_earlier_version_kept_nothing_is_refused() -> None:
     assert agree(now, programs(a=both, b=both, c=both), (), "a") == {"price": SECOND}
 
 
-def test_new_and_removed_commands() -> None:
+def test_new_and_removed_commands_are_tracked_until_all_nodes_agree() -> None:
     old, new = {"leave": (OLD,)}, {"offer": (OLD,)}
     now = agree({"leave": OLD}, programs(a=new, b=old, c=old), (), "b")
     assert now == {"leave": ("a",), "offer": ("b", "c")}
@@ -64,7 +64,7 @@ KNOWN = st.dictionaries(st.sampled_from("abc"), OFFERS, min_size=1)
 
 @settings(max_examples=examples(300))
 @given(KNOWN, st.sampled_from("abc"))
-def test_what_is_agreed_on_all_can_run_and_it_stays(
+def test_an_agreement_is_stable_and_every_node_can_run_it(
     offers: dict[str, dict[str, tuple[Meaning, ...]]], me: str
 ) -> None:
     known = programs(**offers)

@@ -51,7 +51,7 @@ def test_a_backup_is_read_though_its_file_is_gone(tmp_path: Path) -> None:
     assert open_files() == before
 
 
-def test_who_does_not_come_back_leaves_nothing_open(tmp_path: Path) -> None:
+def test_an_abandoned_backup_leaves_no_file_open(tmp_path: Path) -> None:
     world, path, before = World(), tmp_path / "snapshot", open_files()
     path.write_bytes(b"data")
     names = [world.begin() for _ in range(BACKUPS_MAX)]
@@ -69,7 +69,7 @@ def test_who_does_not_come_back_leaves_nothing_open(tmp_path: Path) -> None:
     assert open_files() == before
 
 
-def test_an_error_of_the_snapshot_is_told() -> None:
+def test_an_error_of_the_snapshot_reaches_the_client() -> None:
     world = World()
     name = world.begin()
     world.wanted[0].set(StorageError("the disk is full"))

@@ -73,7 +73,7 @@ def ends() -> Iterator[Ends]:
     os.close(made.bell)
 
 
-def test_what_was_sent_is_behind_until_it_is_read(ends: Ends) -> None:
+def test_the_pipe_is_behind_until_sent_messages_are_read(ends: Ends) -> None:
     assert ends.serving.is_behind()  # the settings
     for _ in range(3):
         assert ends.read()
@@ -95,7 +95,7 @@ def test_a_full_pipe_is_behind_until_its_rest_is_read_too(ends: Ends) -> None:
     assert not ends.serving.is_behind()
 
 
-def test_a_batch_in_the_slot_is_told_of_once(ends: Ends) -> None:
+def test_a_batch_in_the_slot_causes_one_notification(ends: Ends) -> None:
     ends.read()
     assert ends.serving.propose(1, 1, 1, b"one")
     assert ends.is_rung()

@@ -32,7 +32,9 @@ HOUR = 3_600_000
         ({"1": 0, "2": 10, "3": HOUR, "4": HOUR + 1, "5": HOUR + 2}, 5, HOUR + 1),
     ],
 )
-def test_what_a_majority_says(shifts: dict[str, int], voters: int, said: int | None) -> None:
+def test_the_clock_shift_is_that_of_a_majority(
+    shifts: dict[str, int], voters: int, said: int | None
+) -> None:
     assert majority_shift(shifts, voters) == said
 
 
@@ -87,7 +89,7 @@ def test_one_wrong_clock_of_three_is_named_and_nothing_else() -> None:
     assert "node 2 is 3600.0 s ahead" in line
 
 
-def test_a_machine_that_was_started_anew_goes_by_the_others_clocks() -> None:
+def test_a_rebooted_machine_follows_the_clocks_of_the_others() -> None:
     leader = Leader({"2": HOUR, "3": HOUR + 3}, clock_is_sure=False, clock_shift_ms=9 * HOUR)
     assert leader.clocks.is_settled
     assert leader.clock[-1] == (False, HOUR + 3) and not leader.shifts

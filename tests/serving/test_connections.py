@@ -15,7 +15,7 @@ from pyraft_fast.serving.replica.bounds import bounds
 from tests.serving.fake import FakeLog, FakeNode, eventually, running
 
 
-def test_hello_in_both_protocols(tmp_path: Path) -> None:
+def test_hello_works_in_both_protocols(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
         reply = client.ask("HELLO 3 SETNAME me")
         pairs = dict(zip(reply[::2], reply[1::2], strict=True))
@@ -31,7 +31,7 @@ def test_hello_in_both_protocols(tmp_path: Path) -> None:
         assert client.ask("RESET", "CLIENT GETNAME") == ["RESET", None]
 
 
-def test_select_and_the_ends(tmp_path: Path) -> None:
+def test_select_checks_its_index_and_quit_closes_the_connection(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
         assert client.ask("SELECT 0") == "OK"
         assert client.ask("SELECT 16") == "-ERR DB index is out of range"
@@ -40,7 +40,7 @@ def test_select_and_the_ends(tmp_path: Path) -> None:
         assert client.ended()
 
 
-def test_silent_clients_are_closed_where_that_is_wanted(tmp_path: Path) -> None:
+def test_the_timeout_closes_idle_clients_but_not_blocked_ones(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as silent, node.client() as waiting:
         assert silent.ask("PING") == "PONG"
         waiting.send("BLPOP queue 0")
@@ -84,7 +84,7 @@ def test_odd_numbers_are_answered_as_redis_does(tmp_path: Path) -> None:
             assert client.ask(line) == want, line[:30]
 
 
-def test_client_subcommands(tmp_path: Path) -> None:
+def test_client_subcommands_name_list_and_kill_connections(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as one, node.client() as two:
         number = one.ask("CLIENT ID")
         assert one.ask("CLIENT SETNAME 'a b'").startswith("-ERR Client names cannot contain")
@@ -108,7 +108,7 @@ def test_client_subcommands(tmp_path: Path) -> None:
         assert one.ask("CLIENT KILL ID 999") == 0
 
 
-def test_client_reply(tmp_path: Path) -> None:
+def test_client_reply_skips_or_suppresses_replies(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
         client.send("CLIENT REPLY SKIP", "SET k 1", "GET k")
         assert client.reply() == "1"

@@ -95,7 +95,7 @@ def test_words_are_taken_as_they_are_at_the_call(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("level", "stored"), [(2, ["a"]), (1, ["a", "b"])])
-def test_inside_a_handler_too_but_not_among_older_nodes(
+def test_replies_inside_a_handler_are_copies_except_among_older_nodes(
     tmp_path: Path, level: int, stored: list[str]
 ) -> None:
     def do(node: Any, words: Any) -> None:
@@ -109,7 +109,7 @@ def test_inside_a_handler_too_but_not_among_older_nodes(
         assert node.data["tags"] == stored
 
 
-def test_what_cannot_be_copied_is_an_error(tmp_path: Path) -> None:
+def test_a_value_that_cannot_be_copied_is_an_error(tmp_path: Path) -> None:
     loop: list[Any] = []
     loop.append(loop)
     with running(tmp_path) as node:
@@ -147,7 +147,7 @@ def test_a_copy_has_the_type_and_nothing_of_the_value(value: Any) -> None:
 @pytest.mark.parametrize(
     "value", [RedisSet("ab"), SortedSet([("a", 1)]), {"a"}, bytearray(b"a")], ids=repr
 )
-def test_so_have_sets(value: Any) -> None:
+def test_a_copy_of_a_set_is_equal_and_has_its_type(value: Any) -> None:
     made = copied(value)
     assert made == value and type(made) is type(value) and made is not value
 
@@ -164,6 +164,6 @@ def test_a_view_shows_no_later_change(view: Callable[[dict[str, Any]], Any]) -> 
     assert list(made) == list(view({"a": [1]})) and type(made) is type(view(stored))
 
 
-def test_what_cannot_change_and_a_programs_objects_are_the_same() -> None:
+def test_immutable_values_and_objects_of_a_program_are_not_copied() -> None:
     for value in ("text", 2**70, 1.5, None, True, b"x", Status("OK"), object(), Future(), print):
         assert copied(value) is value

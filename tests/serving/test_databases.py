@@ -88,7 +88,7 @@ def test_answers_are_those_of_redis_and_all_nodes_have_the_same_data(
             assert node.in_loop(lambda: state(node)) == wanted_state
 
 
-def test_who_is_refused_a_database_does_not_go_on_in_database_0(tmp_path: Path) -> None:
+def test_a_client_whose_select_is_refused_does_not_continue_in_database_0(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
         client.ask("SET k v", "GET k")  # the connection has now cached GET
         for refused in ("SELECT 16", "SELECT -1", "SELECT x", "SELECT", "SELECT 1 2"):
@@ -101,7 +101,7 @@ def test_who_is_refused_a_database_does_not_go_on_in_database_0(tmp_path: Path) 
         assert client.ask("RESET", "GET k") == ["RESET", "v"]
 
 
-def test_who_selects_before_the_password_is_known_does_not_either(tmp_path: Path) -> None:
+def test_a_client_that_selects_before_auth_does_not_continue_in_database_0(tmp_path: Path) -> None:
     with running(tmp_path, password="word") as node, node.client() as client:
         answers = client.ask("SELECT 1", "AUTH word", "SET k v", "SELECT 0", "DBSIZE")
         assert [answer if answer == 0 else answer[:4] for answer in answers] == [
@@ -122,7 +122,7 @@ def test_a_database_in_the_middle_of_a_transaction_counts_for_what_follows(tmp_p
         assert client.ask("GET k", "SELECT 0", "GET k")[1:] == ["OK", "0"]
 
 
-def test_who_waits_gets_what_comes_in_its_database(tmp_path: Path) -> None:
+def test_a_blocked_client_gets_elements_of_its_own_database(tmp_path: Path) -> None:
     with running(tmp_path) as node, talkers(node.engine.port, 4) as clients:
         for database, client in enumerate(clients[:3]):
             client.ask(f"SELECT {database}")
@@ -140,7 +140,7 @@ def test_who_waits_gets_what_comes_in_its_database(tmp_path: Path) -> None:
         assert clients[0].line.read_response() == ["q", "three"]
 
 
-def test_keys_end_in_all_databases(tmp_path: Path) -> None:
+def test_keys_expire_in_all_databases(tmp_path: Path) -> None:
     log = FakeLog()
     with running(tmp_path, log) as node, talkers(node.engine.port, 1) as (client,):
         for database in (0, 1, 2):
@@ -152,7 +152,7 @@ def test_keys_end_in_all_databases(tmp_path: Path) -> None:
         assert node.store.removed == 3
 
 
-def test_a_program_s_own_handlers_work_in_database_0(tmp_path: Path) -> None:
+def test_handlers_of_a_program_work_in_database_0(tmp_path: Path) -> None:
     def put(node: Any, words: Any) -> int:
         node.data[words[1]] = words[2]
         return len(node.data)
@@ -239,7 +239,7 @@ def test_info_shows_each_database(tmp_path: Path) -> None:
         assert shown[1:] == ["db0:keys=1,expires=0,avg_ttl=0", "db5:keys=2,expires=1,avg_ttl=0"]
 
 
-def test_the_leader_s_number_of_databases_counts(tmp_path: Path) -> None:
+def test_the_leader_decides_the_number_of_databases(tmp_path: Path) -> None:
     log = FakeLog()
     with running(tmp_path / "a", log, databases=20) as node, node.client() as client:
         assert client.ask("SELECT 19") == "-ERR DB index is out of range"  # raises the level

@@ -118,7 +118,7 @@ def test_the_minority_node_must_stop_and_the_others_go_on() -> None:
     assert (verdict.index, verdict.exact, verdict.others, verdict.known) == (2, True, ["1", "2"], 1)
 
 
-def test_where_all_differ_all_stop() -> None:
+def test_all_nodes_stop_if_all_differ() -> None:
     machines = three()
     for machine in machines:
         machine.do(machine.nid)
@@ -127,7 +127,7 @@ def test_where_all_differ_all_stop() -> None:
         assert machine.judge.verdict() is not None
 
 
-def test_of_two_nodes_that_differ_both_stop() -> None:
+def test_both_nodes_stop_if_two_differ() -> None:
     one, two = Machine("1", voters="12"), Machine("2", voters="12")
     one.do("a")
     two.do("b")
@@ -283,7 +283,7 @@ def test_strangers_and_old_entries_are_ignored() -> None:
     assert one.judge.agreed() == 0
 
 
-def test_what_is_remembered_is_bounded() -> None:
+def test_the_history_of_digests_is_bounded() -> None:
     one, two = Machine("1", voters="12"), Machine("2", voters="12")
     for number in range(2 * ENTRIES_MAX):
         two.do(number)
@@ -361,7 +361,7 @@ def test_notes_of_another_version_are_left_alone() -> None:
     assert decode(_entry.packb([0, 2, "whatever", {}])) is None
 
 
-def test_first_differences() -> None:
+def test_the_first_differing_entry_and_command_are_found() -> None:
     assert first_difference([(1, 5), (2, 6), (3, 7)], [(2, 6), (3, 8), (4, 1)]) == 3
     assert first_difference([(1, 5)], [(2, 5)]) == 0
     assert first_command([1, 2, 3], [1, 9, 9]) == 1

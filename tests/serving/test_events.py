@@ -41,7 +41,7 @@ def test_events_come_in_the_order_of_the_log(tmp_path: Path) -> None:
             assert heard(ear, 2) == ["set a", "del a"]
 
 
-def test_an_expired_key_is_told_when_the_log_removes_it(tmp_path: Path) -> None:
+def test_an_expired_key_is_announced_when_the_log_removes_it(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client, node.client() as ear:
         assert client.ask("CONFIG SET notify-keyspace-events Ex") == "OK"
         ear.ask(KEY_EVENTS)
@@ -63,7 +63,7 @@ def test_a_key_may_be_called_like_an_option(tmp_path: Path) -> None:
         assert heard(ear, 2) == ["sortstore store", "sortstore a"]
 
 
-def test_what_cannot_be_told_makes_no_command_fail(
+def test_a_failing_notification_does_not_fail_its_command(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise a script would stop halfway on this node only."""
@@ -85,7 +85,7 @@ def test_what_cannot_be_told_makes_no_command_fail(
         assert client.ask("SET a 5", f'EVAL "{script}" 0') == ["OK", "1"]
 
 
-def test_misses_are_told_on_the_node_that_was_read(tmp_path: Path) -> None:
+def test_misses_are_announced_on_the_node_that_was_read(tmp_path: Path) -> None:
     with (
         running(tmp_path, notify_events="Em") as node,
         node.client() as client,

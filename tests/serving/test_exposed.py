@@ -34,7 +34,7 @@ FILES = {"tls_cert_file": "a", "tls_key_file": "b", "tls_ca_cert_file": "c"}
         ("127.0.0.1:5010", {"cluster_secret": SECRET, "accept_unproven": True}, ["unproven"]),
     ],
 )
-def test_what_is_open_is_said_with_the_flag_that_helps(
+def test_an_exposed_port_is_reported_with_the_flag_that_protects_it(
     monkeypatch: pytest.MonkeyPatch, address: str, given: dict[str, Any], said: list[str]
 ) -> None:
     def look_up(name: str, port: int, **_: object) -> list[object]:
@@ -65,7 +65,7 @@ def test_protected_mode_keeps_other_machines_out(given: Any, kept_out: list[str]
         assert error.wire().startswith("DENIED Redis is running in protected mode because ")
 
 
-def test_who_is_kept_out_is_told_and_closed(
+def test_protected_mode_tells_a_refused_client_why_and_closes_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with running(tmp_path) as node, node.client() as inside:

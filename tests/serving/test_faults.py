@@ -161,7 +161,7 @@ def test_death_of_consensus_makes_sent_writes_uncertain_and_is_overcome(tmp_path
         assert not node.failures
 
 
-def test_what_a_dying_consensus_committed_is_answered(tmp_path: Path) -> None:
+def test_a_write_that_commits_as_consensus_dies_takes_effect_once(tmp_path: Path) -> None:
     log = FakeLog()
     log.fault = lambda start, batch: "die" if (start, batch) == (1, 2) else ""
     with running(tmp_path, log) as node, node.client() as client:

@@ -61,11 +61,11 @@ def run(applier: Applier, processor: Processor, seconds: float) -> int:
     return processor.yields - before
 
 
-def test_it_gives_way_once_in_a_slice(processor: Processor) -> None:
+def test_the_applier_yields_once_per_time_slice(processor: Processor) -> None:
     assert run(applier_of(processor), processor, 100 * RUN_SECONDS) in range(80, 102)
 
 
-def test_who_was_away_for_long_works_for_as_long(processor: Processor) -> None:
+def test_the_applier_works_for_as_long_as_it_was_descheduled(processor: Processor) -> None:
     processor.away = 50 * RUN_SECONDS
     assert run(applier_of(processor), processor, 100 * RUN_SECONDS) in range(2, 4)
 
@@ -75,7 +75,7 @@ def test_who_was_away_for_long_works_for_as_long(processor: Processor) -> None:
     [{"proposer": False}, {"gate": False}, {"mode": ALL}, {"answered": True}],
     ids=["a write waits", "a read waits", "others wait for its digests", "an answer is to leave"],
 )
-def test_it_does_not_yield_while_somebody_waits(
+def test_the_applier_does_not_yield_while_a_client_waits(
     state: dict[str, Any], processor: Processor
 ) -> None:
     assert run(applier_of(processor, **state), processor, 100 * RUN_SECONDS) == 0

@@ -67,7 +67,7 @@ def test_an_answer_that_nobody_confirms_never_leaves(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("mode", ["sampled", "all", "off"])
-def test_alone_nothing_waits(tmp_path: Path, mode: str) -> None:
+def test_a_single_node_holds_back_no_reply(tmp_path: Path, mode: str) -> None:
     with running(tmp_path, digests=mode) as node, node.client() as client:
         assert client.ask("set key value", "get key") == ["OK", "value"]
         assert not node.log.notes
@@ -165,7 +165,7 @@ def test_a_question_is_answered_from_what_is_known(tmp_path: Path) -> None:
         assert not node.failures, "nonsense is ignored"
 
 
-def test_info_shows_the_guard(tmp_path: Path) -> None:
+def test_info_shows_the_state_of_the_digests(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
         client.ask("set key value")
         text = client.ask("info raft")

@@ -55,7 +55,7 @@ def test_an_answer_without_form_names_its_handler(tmp_path: Path, name: str, fla
             assert client.ask("HELLO 3", name.upper(), "PING")[1:] == [want, "PONG"]
 
 
-def test_so_do_reads_between_the_writes_of_a_pipeline(tmp_path: Path) -> None:
+def test_a_read_between_writes_names_its_handler_in_an_encoding_error(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
         node.worker.handler["look"] = [lambda node, words: Thing(), "r", 0, 0]
         node.worker.handler["put"] = [lambda node, words: Thing(), "we", 0, 0]
@@ -64,7 +64,7 @@ def test_so_do_reads_between_the_writes_of_a_pipeline(tmp_path: Path) -> None:
         assert (told[0], told[3]) == ("OK", "1")
 
 
-def test_so_do_writes_that_change_nothing(tmp_path: Path) -> None:
+def test_a_no_op_write_names_its_handler_in_an_encoding_error(tmp_path: Path) -> None:
     @idle(lambda node, words: Thing())
     def do_take(node: Any, words: Any) -> Any:
         raise AssertionError("it goes through the log")
@@ -80,7 +80,7 @@ def rows(node: Any) -> Any:
     return node.engine._service.front.rows.known
 
 
-def test_so_do_answers_that_come_later(tmp_path: Path) -> None:
+def test_a_deferred_reply_names_its_handler_in_an_encoding_error(tmp_path: Path) -> None:
     futures: list[Future] = []
 
     def do_later(node: Any, words: Any) -> Future:

@@ -47,7 +47,7 @@ def look_again(node: FakeNode) -> None:
 
 
 @pytest.mark.parametrize("level", ["linearizable", "lease", "local"])
-def test_what_changes_nothing_is_answered_by_a_round(tmp_path: Path, level: str) -> None:
+def test_a_no_op_write_is_answered_after_a_read_round(tmp_path: Path, level: str) -> None:
     log = FakeLog()
     with running(tmp_path, log, reads=level) as node, node.client() as client:
         client.ask(*MADE[:-1], *IDLE)  # so that their rows are known, and nothing is due
@@ -79,7 +79,7 @@ def test_a_held_lock_skips_the_log_amid_other_sets(tmp_path: Path, database: int
 
 @pytest.mark.parametrize("is_taken_for_idle", [False, True])
 @pytest.mark.parametrize("command", BUSY)
-def test_what_changes_something_goes_through_the_log(
+def test_a_write_that_changes_data_goes_through_the_log(
     tmp_path: Path, command: str, is_taken_for_idle: bool
 ) -> None:
     log = FakeLog()
@@ -96,7 +96,9 @@ def test_what_changes_something_goes_through_the_log(
 @pytest.mark.parametrize(
     "command", ["SADD k a", "SREM k a", "HSETNX k f 1", "ZREM k m", "HDEL k f"]
 )
-def test_a_wrong_type_is_told_as_by_the_log(tmp_path: Path, command: str) -> None:
+def test_a_no_op_of_the_wrong_type_gets_the_same_error_as_through_the_log(
+    tmp_path: Path, command: str
+) -> None:
     with running(tmp_path) as node, node.client() as client:
         client.ask("SET k 1", *IDLE)
         assert client.ask(command).startswith("-WRONGTYPE")
@@ -115,7 +117,7 @@ def test_words_that_the_log_refuses_are_refused(tmp_path: Path, word: object) ->
         assert list(node.data["s"]) == ["a"]
 
 
-def test_who_writes_and_leaves_meant_it(tmp_path: Path) -> None:
+def test_a_suspected_no_op_still_happens_after_its_client_disconnects(tmp_path: Path) -> None:
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client, node.client() as other:
         client.ask("SADD s a")
@@ -129,7 +131,7 @@ def test_who_writes_and_leaves_meant_it(tmp_path: Path) -> None:
         eventually(lambda: other.ask("SCARD s") == 2)
 
 
-def test_what_a_node_that_stops_takes_for_idle_is_answered(
+def test_a_stopping_node_answers_its_suspected_no_ops(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     log = FakeLog()
@@ -162,7 +164,7 @@ def test_a_wrapper_is_not_passed_by(tmp_path: Path) -> None:
         assert seen == ["a", "a"]
 
 
-def test_what_a_handler_left_behind_goes_as_by_the_log(tmp_path: Path) -> None:
+def test_empty_values_left_by_a_handler_are_removed_as_through_the_log(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
         client.ask("SADD s a", "HSET h f 1", "ZADD z 1 m", "SET k 1", *IDLE)
         node.in_loop(lambda: node.data["s"].clear())
@@ -173,7 +175,7 @@ def test_what_a_handler_left_behind_goes_as_by_the_log(tmp_path: Path) -> None:
         assert not {"s", "h", "k"} & set(node.data)
 
 
-def test_what_is_due_is_not_there_any_more(tmp_path: Path) -> None:
+def test_the_no_op_check_does_not_see_expired_keys(tmp_path: Path) -> None:
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k 1 PX 500", "SADD s a", "PEXPIRE s 500")
@@ -186,7 +188,7 @@ def test_what_is_due_is_not_there_any_more(tmp_path: Path) -> None:
         assert client.ask("GET k") == "3"
 
 
-def test_a_round_that_finds_other_data_makes_it_a_write(tmp_path: Path) -> None:
+def test_a_suspected_no_op_becomes_a_write_if_the_round_finds_other_data(tmp_path: Path) -> None:
     """Another node's write commits between the idle check and the end of the round."""
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
@@ -205,7 +207,7 @@ def test_a_round_that_finds_other_data_makes_it_a_write(tmp_path: Path) -> None:
         assert log.records[-1].count(b"LPOP") == 1
 
 
-def test_behind_own_writes_that_are_under_way(tmp_path: Path) -> None:
+def test_the_no_op_check_sees_earlier_writes_of_its_connection(tmp_path: Path) -> None:
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SADD s a b", "SETNX k 1")
@@ -234,7 +236,7 @@ def test_without_a_leader_it_is_refused_for_certain(
         assert node.data == {"k": "1"}
 
 
-def test_a_row_earns_it_by_changing_nothing_for_a_while(tmp_path: Path) -> None:
+def test_a_command_is_tried_as_a_no_op_after_a_run_of_no_ops(tmp_path: Path) -> None:
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
 
@@ -257,7 +259,7 @@ def test_a_row_earns_it_by_changing_nothing_for_a_while(tmp_path: Path) -> None:
         assert entries("SADD s 1", 30) == 30, "several in a row cost it"
 
 
-def test_a_look_that_fails_is_reported_and_the_log_decides(tmp_path: Path) -> None:
+def test_a_failing_no_op_check_is_reported_and_the_log_decides(tmp_path: Path) -> None:
     def look(node: Any, words: Sequence[Any]) -> Any:
         raise KeyError("no such thing")
 

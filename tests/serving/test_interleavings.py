@@ -116,7 +116,7 @@ def run(seed: int, folder: Path, patch: pytest.MonkeyPatch) -> Scene:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_everything_in_any_order(
+def test_invariants_hold_in_any_order_of_events(
     seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run(seed, tmp_path, monkeypatch)

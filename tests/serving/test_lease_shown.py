@@ -69,7 +69,7 @@ def test_the_lease_that_shows_ends_with_the_consensus_process(tmp_path: Path) ->
         assert not node.in_loop(die)
 
 
-def test_keys_end_by_the_clock_of_the_lease(tmp_path: Path) -> None:
+def test_keys_expire_by_the_clock_of_the_lease(tmp_path: Path) -> None:
     log = FakeLog()
     with running(tmp_path, log, reads="lease") as node, node.client() as client:
         client.ask("SET k 1 PX 1000")

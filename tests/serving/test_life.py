@@ -318,7 +318,7 @@ def test_all_who_want_a_snapshot_meanwhile_get_the_next_one(tmp_path: Path) -> N
         assert not serving.saving.writer.busy
 
 
-def test_who_waits_for_the_next_snapshot_is_told_when_the_node_stops(tmp_path: Path) -> None:
+def test_callers_that_await_the_next_snapshot_fail_when_the_node_stops(tmp_path: Path) -> None:
     with running(tmp_path, FakeLog()) as node, node.client() as client:
         client.ask("SET k v")
         serving = service(node).shard
@@ -375,7 +375,7 @@ def test_an_installed_snapshot_replaces_the_data(
         assert service(node).host.store.version == node.engine.applied_index == index + 1
 
 
-def test_keys_end_through_the_log_on_an_idle_leader(tmp_path: Path) -> None:
+def test_keys_expire_through_the_log_on_an_idle_leader(tmp_path: Path) -> None:
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k v PX 1000", "SET other v")
@@ -386,7 +386,7 @@ def test_keys_end_through_the_log_on_an_idle_leader(tmp_path: Path) -> None:
         assert client.ask("GET other") == "v"
 
 
-def test_reads_hide_what_is_over_before_the_log_removes_it(tmp_path: Path) -> None:
+def test_reads_hide_expired_keys_before_the_log_removes_them(tmp_path: Path) -> None:
     log = FakeLog()
     log.role = RoleFact("follower", 1, "2", "127.0.0.1:2", True)
     with running(tmp_path, log) as node, node.client() as client:

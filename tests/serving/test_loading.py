@@ -103,7 +103,7 @@ def test_no_snapshot_is_written_of_an_entry_that_failed(tmp_path: Path) -> None:
         assert not service(node).shard.saving.writer.busy
 
 
-def test_what_was_in_a_snapshot_is_not_counted_off_what_came_behind_another_one(
+def test_an_older_snapshot_does_not_reduce_the_command_count_after_a_newer_one_is_loaded(
     tmp_path: Path, file: str
 ) -> None:
     """The first snapshot is started before the second is loaded, and finishes after that."""
@@ -141,7 +141,7 @@ def test_a_node_that_fails_while_it_loads_serves_nothing_when_it_has(
         assert node.failures == [("the log is damaged", 3)]
 
 
-def test_a_read_is_not_held_up_for_as_long_as_a_load_takes(
+def test_a_load_does_not_hold_up_a_read_for_its_whole_duration(
     tmp_path: Path, file: str, may_end: threading.Event
 ) -> None:
     with running(tmp_path / "node", reads="local") as node:

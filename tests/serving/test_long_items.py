@@ -85,7 +85,7 @@ def test_a_long_value_takes_many_steps_and_comes_back(
     [(codes.SORTED_SET, ["m", 1.0, "odd"] * 99), (codes.SORTED_SET, ["m", "x"] * 200),
      (codes.SET, [["list"]] * 300), (99, ["x"] * 300)],
 )  # fmt: skip
-def test_a_malformed_one_is_refused(tmp_path: Path, code: int, value: Any) -> None:
+def test_a_malformed_long_value_is_refused(tmp_path: Path, code: int, value: Any) -> None:
     path = str(tmp_path / "x.dat")
     snapshot.write_snapshot(path, META, [("k", code, value, None)])
     with running(tmp_path / "n") as node, pytest.raises(StorageError, match="type code"):

@@ -79,7 +79,7 @@ def test_a_full_node_refuses_what_may_grow_and_nothing_else(node: FakeNode, usag
         assert client.ask("CONFIG SET maxmemory 1gb", "SET b 1") == ["OK", "OK"]
 
 
-def test_transactions_of_a_full_node(node: FakeNode, usage: Usage) -> None:
+def test_a_full_node_refuses_transactions_that_may_grow(node: FakeNode, usage: Usage) -> None:
     with node.client() as client:
         client.ask("SET a 1", "CONFIG SET maxmemory 5mb")
         assert client.ask("MULTI", "GET a", "DEL a", "EXEC")[-1] == ["1", 1]
@@ -116,7 +116,9 @@ def test_commands_of_a_program_may_grow_unless_they_say_otherwise(tmp_path: Path
         made.engine.stop()
 
 
-def test_keys_go_until_there_is_room_and_hot_ones_stay(node: FakeNode, usage: Usage) -> None:
+def test_keys_are_evicted_until_memory_is_free_and_hot_ones_stay(
+    node: FakeNode, usage: Usage
+) -> None:
     with node.client() as client:
         assert client.ask("CONFIG SET maxmemory 40mb maxmemory-policy allkeys-lru") == "OK"
         fill(node, 2500)

@@ -64,7 +64,7 @@ def test_words_are_quoted_as_redis_does() -> None:
 # Times
 
 
-def test_times_fall_into_classes_that_hold_them() -> None:
+def test_times_fall_into_the_right_histogram_buckets() -> None:
     for took in (0, 4, 5, 7, 8, 100, 1023, 1024, 10**6, 10**9 + 1):
         times = Times()
         times.add(took, 3)
@@ -73,7 +73,7 @@ def test_times_fall_into_classes_that_hold_them() -> None:
         assert total == times.count == 3
 
 
-def test_shares_of_times() -> None:
+def test_percentiles_follow_the_recorded_times() -> None:
     times = Times()
     assert times.share_ns(0.5) == 0
     times.add(1 * MS, 98)
@@ -82,7 +82,7 @@ def test_shares_of_times() -> None:
     assert 50 * MS <= times.share_ns(0.99) <= 63 * MS
 
 
-def test_after_the_first_runs_one_in_64_counts_for_64() -> None:
+def test_one_run_in_64_is_timed_after_the_first_64() -> None:
     stopwatch, tally = Stopwatch(), Tally()
     timed = 0
     for _ in range(64 + 640):
@@ -96,7 +96,7 @@ def test_after_the_first_runs_one_in_64_counts_for_64() -> None:
     assert tally.times.count == 64 + 640
 
 
-def test_errors_are_counted_by_code_and_programs_make_no_endless_many() -> None:
+def test_errors_are_counted_by_code_and_the_codes_are_bounded() -> None:
     tally = Tally()
     tally.fail(CommandError("x"))
     tally.fail(Uncertain("x"), 3)
@@ -154,7 +154,7 @@ def test_a_slow_handler_is_found_without_exact_times(tmp_path: Path) -> None:
         assert client.ask("LATENCY RESET", "LATENCY LATEST") == [1, []]
 
 
-def test_statistics_of_commands(tmp_path: Path) -> None:
+def test_info_reports_statistics_per_command(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
         client.ask(
             "SET k v", "GET k", "GET none", "LPUSH k x", "GET", "NOSUCH", "SELECT 1", "GET k"

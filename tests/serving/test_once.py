@@ -93,11 +93,11 @@ def test_a_write_that_comes_late_does_not_happen(node: FakeNode) -> None:
     assert "is at most" in writer.write(2, "INCR n", once.AHEAD_MS_MAX + 1)
 
 
-def test_time_is_that_of_the_log(node: FakeNode) -> None:
+def test_raft_clock_returns_the_time_of_the_log(node: FakeNode) -> None:
     assert client_of(node).ask("SET k v", "RAFT.CLOCK")[1] == node.log.time_ms
 
 
-def test_what_is_no_write_is_refused_and_uses_no_number(node: FakeNode) -> None:
+def test_a_command_that_is_not_a_write_is_refused_and_uses_no_number(node: FakeNode) -> None:
     writer = Writer(node)
     refused = {
         "GET k": "'get' is none", "PING": "'ping' is none", "SELECT 1": "'select' is none",
@@ -132,21 +132,21 @@ def test_nothing_happens_before_the_log_knows_all_nodes(node: FakeNode) -> None:
     assert node.data == {}
 
 
-def test_transactions_have_none(node: FakeNode) -> None:
+def test_raft_once_is_refused_in_a_transaction(node: FakeNode) -> None:
     writer = Writer(node)
     replies = writer.line.ask("MULTI", writer.once(1, "INCR n"), "EXEC")
     assert replies[1] == "-ERR RAFT.ONCE carries one write, and is not for transactions"
     assert replies[2].startswith("-EXECABORT")
 
 
-def test_other_databases(node: FakeNode) -> None:
+def test_raft_once_works_in_other_databases(node: FakeNode) -> None:
     writer = Writer(node)
     writer.line.ask("SELECT 3")
     assert writer.write(1, "INCR n") == writer.write(1, "INCR n") == 1
     assert writer.line.ask("GET n", "SELECT 0", "GET n") == ["1", "OK", None]
 
 
-def test_many_at_once(node: FakeNode) -> None:
+def test_writes_of_many_sessions_share_a_pipeline(node: FakeNode) -> None:
     """One connection pipelines writes from many sessions, with reads between them."""
     writer = Writer(node)
     lines = []
@@ -159,7 +159,7 @@ def test_many_at_once(node: FakeNode) -> None:
     assert replies[1::2] == [str(count) for count in range(1, 251)]
 
 
-def test_who_waits_gets_what_comes_once(node: FakeNode) -> None:
+def test_a_repeated_blocking_pop_takes_one_element(node: FakeNode) -> None:
     """Both callers use the same number, so it is one write, whichever node they wait on."""
     one, other = Writer(node), Writer(node)
     line = one.once(1, "BLPOP queue 0")
@@ -186,7 +186,7 @@ def test_watches_and_clients_that_cache_are_told_of_the_keys(node: FakeNode) -> 
     assert writer.line.ask("EXEC") is None
 
 
-def test_sessions_end(node: FakeNode) -> None:
+def test_sessions_expire(node: FakeNode) -> None:
     writer, log = Writer(node), node.log
     sessions = node.store.databases.enter(once.SESSIONS)
     answers = node.store.databases.enter(once.ANSWERS)
@@ -209,7 +209,9 @@ def test_sessions_end(node: FakeNode) -> None:
     assert writer.line.ask(line).startswith("-TOOLATE ")
 
 
-def test_what_is_kept_has_bounds(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sessions_and_their_stored_replies_are_bounded(
+    node: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(once, "SESSIONS_MAX", 3)
     writers = [Writer(node, name) for name in "abcd"]
     assert [writer.write(1, "INCR n") for writer in writers[:3]] == [1, 2, 3]
@@ -226,7 +228,7 @@ def test_what_is_kept_has_bounds(node: FakeNode, monkeypatch: pytest.MonkeyPatch
     assert writers[2].write(5, "GETDEL c").startswith("-FORGOTTEN "), "too long to be kept"
 
 
-def test_all_nodes_come_to_the_same_from_log_and_snapshot(tmp_path: Path) -> None:
+def test_all_nodes_get_the_same_sessions_from_log_and_snapshot(tmp_path: Path) -> None:
     """The replies may differ, since handlers can return whatever they like."""
     log, answers = FakeLog(), itertools.count()
 

@@ -22,7 +22,7 @@ from tests.serving.fake import FakeLog, FakeNode, eventually, running, service, 
 NO_LEADER = RoleFact("follower", 2, "", "", False)
 
 
-def test_a_read_with_dice_before_a_write_changes_no_data(tmp_path: Path) -> None:
+def test_a_random_read_does_not_affect_the_next_write(tmp_path: Path) -> None:
     """Only one node runs the read, so it must not affect the write's random numbers."""
     log = FakeLog()
     members = " ".join(f"member{number}" for number in range(50))
@@ -36,7 +36,7 @@ def test_a_read_with_dice_before_a_write_changes_no_data(tmp_path: Path) -> None
         assert list(other.data["s"]) == asked
 
 
-def test_dice_of_other_threads_are_their_own(tmp_path: Path) -> None:
+def test_other_threads_have_their_own_random_generator(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         mine = node.engine.random
         inside = node.in_loop(lambda: node.engine.random)
@@ -79,7 +79,7 @@ def test_reads_wait_for_a_client_that_does_not_read(
     ["GETDEL k{}", "GETSET k{} x", "SET k{} x GET", "GETEX k{} PERSIST", "LPOP q", "RPOP q 1",
      "RPOPLPUSH q q", "LMOVE q q LEFT LEFT", "SPOP s 1", "ZPOPMAX z 1", "ZPOPMIN z"],
 )  # fmt: skip
-def test_writes_that_answer_much_wait_for_a_client_that_does_not_read(
+def test_writes_with_large_replies_wait_for_a_client_that_does_not_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
     monkeypatch.setattr(bounds, "output_bytes_pause", 100_000)
@@ -278,7 +278,7 @@ def test_commands_wait_outside_when_too_many_bytes_are_unanswered(
         sending.join()
 
 
-def test_the_log_finds_its_own_rows(tmp_path: Path) -> None:
+def test_connection_commands_do_not_shadow_handlers_in_the_log(tmp_path: Path) -> None:
     """What one node's clients have sent must not change what a logged command means there."""
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:

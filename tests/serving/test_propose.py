@@ -177,7 +177,7 @@ def test_a_batch_grows_to_no_more_commands_than_an_entry_may_have() -> None:
     assert bench.pipe.counts == [limits.BATCH_COMMANDS_SOFT - 2, 5]
 
 
-def test_what_is_under_way_stays_below_its_bound_and_one_batch_alone_always_goes() -> None:
+def test_bytes_in_flight_are_bounded_but_a_lone_batch_is_always_sent() -> None:
     bench = Bench()
     proposer = bench.proposer
     size = limits.BATCH_BYTES_SOFT  # closes a batch
@@ -222,7 +222,7 @@ def test_a_read_before_a_write_is_answered_as_soon_as_without_it() -> None:
 
 
 @pytest.mark.parametrize("is_sent", [False, True])
-def test_what_has_waited_longest_is_not_answered_before_what_its_client_sent_earlier(
+def test_a_write_in_an_older_batch_does_not_time_out_before_earlier_writes_of_its_client(
     is_sent: bool,
 ) -> None:
     """One client writes twice. Its second write shares a batch that has already been waiting."""
@@ -261,7 +261,7 @@ def test_without_a_leader_the_answer_comes_before_quick_clients_give_up() -> Non
     assert (sender.answers, waiter.answers) == (["Uncertain"], ["ClusterDown"])
 
 
-def test_what_has_waited_longer_joins_no_batch_that_may_wait_longer() -> None:
+def test_a_write_that_has_waited_joins_no_batch_with_a_later_deadline() -> None:
     bench = Bench()
     bench.pipe.grows = True
     for waited in (0, 0, 2):
@@ -281,7 +281,7 @@ def waiting(bench: Bench, origin: Origin, rows: str, waited: float) -> None:
         origin.queue_read(group, row, ["name", "key"])
 
 
-def test_who_reads_late_does_not_make_the_writes_of_others_late() -> None:
+def test_a_slow_reader_does_not_shorten_the_deadlines_of_other_clients() -> None:
     bench = Bench()
     proposer, slow, quick = bench.proposer, Told(), Told()
     proposer.write(quick, ["set", "k", "v"], 0)
@@ -294,7 +294,7 @@ def test_who_reads_late_does_not_make_the_writes_of_others_late() -> None:
     assert slow.answers == quick.answers == ["ClusterDown"]
 
 
-def test_reads_between_writes_that_waited_take_no_more_seats_than_there_are() -> None:
+def test_piggybacked_reads_between_waiting_writes_stay_within_their_limit() -> None:
     """The remaining reads stay queued on their connection, as do the commands after them."""
     bench = Bench()
     rides_left, origin = limits.BATCH_READS_MAX, Told()

@@ -12,7 +12,7 @@ from tests.serving.fake import eventually, running, service
 CLIENTS = 40
 
 
-def test_an_element_costs_no_look_at_all_who_wait_for_it(
+def test_an_element_does_not_make_every_waiter_check_its_keys(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     looks: list[int] = []

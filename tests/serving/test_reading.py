@@ -62,7 +62,7 @@ def seen(node: Any) -> str:
 
 @pytest.mark.parametrize("pipeline", [["PEEK"], ["SET other 1", "PEEK"]], ids=["alone", "riding"])
 @pytest.mark.parametrize("name", REFUSED)
-def test_what_a_read_would_change_is_refused(
+def test_a_read_that_changes_the_keyspace_is_refused(
     tmp_path: Path, name: str, pipeline: list[str], caplog: pytest.LogCaptureFixture
 ) -> None:
     with running(tmp_path) as node, node.client() as client:
@@ -80,7 +80,7 @@ def test_what_a_read_would_change_is_refused(
 
 
 @pytest.mark.parametrize("name", TOLD)
-def test_what_a_read_changed_in_place_is_told(tmp_path: Path, name: str) -> None:
+def test_a_read_that_changes_a_value_in_place_is_reported(tmp_path: Path, name: str) -> None:
     with running(tmp_path) as node, node.client() as client:
         node.in_loop(lambda: filled(node))
         node.worker.handler["peek"] = [lambda node, words: str(TOLD[name](node)), "r", 0, 0]
@@ -94,7 +94,7 @@ def test_what_a_read_changed_in_place_is_told(tmp_path: Path, name: str) -> None
 
 
 @pytest.mark.parametrize("name", HARMLESS)
-def test_looking_is_allowed(tmp_path: Path, name: str) -> None:
+def test_a_read_that_changes_nothing_is_allowed(tmp_path: Path, name: str) -> None:
     with running(tmp_path) as node, node.client() as client:
         node.in_loop(lambda: filled(node))
         before = seen(node)
@@ -104,7 +104,7 @@ def test_looking_is_allowed(tmp_path: Path, name: str) -> None:
         assert seen(node) == before
 
 
-def test_an_exception_opens_the_data_again(tmp_path: Path) -> None:
+def test_data_are_writable_again_after_a_read_raises(tmp_path: Path) -> None:
     def do_fail(node: Any, words: Any) -> None:
         raise KeyError(node.data["k"])
 
@@ -114,7 +114,7 @@ def test_an_exception_opens_the_data_again(tmp_path: Path) -> None:
         assert client.ask("SET k 2", "GET k") == ["OK", "2"]
 
 
-def test_what_says_that_a_write_is_idle_reads_too(tmp_path: Path) -> None:
+def test_a_no_op_check_may_not_change_data(tmp_path: Path) -> None:
     def look(node: Any, words: Any) -> Any:
         return node.data.pop("k", NotImplemented)
 
@@ -159,7 +159,7 @@ redis.register_function{
 }"""
 
 
-def test_our_own_reads_are_held_to_it() -> None:
+def test_built_in_reads_change_no_data() -> None:
     """Built-in reads normally run unchecked. When checked, none is refused or changes data."""
     node = FakeNode()
     for line in ("rpush list a b", "sadd set a b", "sadd set2 b c", "zadd zset 1 a 2 b",

@@ -66,7 +66,7 @@ def test_subcommands_answer_as_redis_does(tmp_path: Path, redis_client: Any) -> 
     assert found == {line: answer(port, line) for line in LINES}
 
 
-def test_what_is_not_supported_says_so(tmp_path: Path) -> None:
+def test_unsupported_commands_say_so(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         for line, want in REFUSED.items():
             assert str(answer(node.engine.port, line)).startswith(want), line

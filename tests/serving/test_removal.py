@@ -42,7 +42,7 @@ def test_local_reads_are_refused_too(tmp_path: Path, reads: str) -> None:
         assert client.ask("GET key") == REFUSED
 
 
-def test_what_waits_is_answered(tmp_path: Path) -> None:
+def test_pending_commands_are_answered_on_removal(tmp_path: Path) -> None:
     """Writes that were sent may have been accepted before the removal. The rest had no effect."""
     log = with_members()
     with running(tmp_path, log) as node:
@@ -71,7 +71,7 @@ def test_unsent_writes_surely_did_not_happen(tmp_path: Path) -> None:
         assert log.proposals == []
 
 
-def test_what_was_committed_before_is_answered(tmp_path: Path) -> None:
+def test_a_write_that_committed_before_the_removal_is_answered(tmp_path: Path) -> None:
     log = with_members()
     log.commit = False
     with running(tmp_path, log) as node, node.client() as client:
@@ -90,7 +90,7 @@ def test_what_was_committed_before_is_answered(tmp_path: Path) -> None:
         assert client.reply() == 1
 
 
-def test_it_shows_that_it_is_out(tmp_path: Path) -> None:
+def test_a_removed_node_reports_its_removal(tmp_path: Path) -> None:
     with running(tmp_path, with_members()) as node, node.client() as client:
         client.ask("GET key")
         assert lines(client, "INFO raft")["raft_voters"] == "1,2"

@@ -136,7 +136,7 @@ def test_a_missing_write_handler_stops_the_node_naming_it(tmp_path: Path) -> Non
             assert status == 1
 
 
-def test_in_process_commands(tmp_path: Path) -> None:
+def test_a_program_submits_commands_in_its_own_process(tmp_path: Path) -> None:
     node = FakeNode(tmp_path)
     with pytest.raises(TryAgain):
         node.engine.submit(["SET", "k", "v"]).get(5)

@@ -33,7 +33,7 @@ class Scene:
         self.standstill.begin(lacking(50, "price", self.versions.foreign["price"]))
 
 
-def test_it_goes_on_when_the_program_has_the_handler() -> None:
+def test_a_stalled_node_resumes_when_the_program_has_the_handler() -> None:
     scene = Scene(has_others=True)
     scene.loop.pass_time(0.2)
     scene.versions.foreign.clear()
@@ -41,7 +41,7 @@ def test_it_goes_on_when_the_program_has_the_handler() -> None:
     assert (scene.done, scene.said) == (["on"], [])
 
 
-def test_alone_it_stops_and_says_what_to_do() -> None:
+def test_a_stalled_single_node_stops_and_names_the_remedy() -> None:
     scene = Scene(has_others=False)
     scene.loop.pass_time(10)
     assert scene.done == []
@@ -50,7 +50,7 @@ def test_alone_it_stops_and_says_what_to_do() -> None:
     assert "--accept-changes" in text
 
 
-def test_it_asks_others_again_and_says_once_that_none_helps() -> None:
+def test_a_stalled_node_keeps_asking_its_peers_and_warns_once() -> None:
     scene = Scene(has_others=True)
     scene.loop.pass_time(60)
     assert set(scene.done) == {50}

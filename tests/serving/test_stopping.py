@@ -30,7 +30,7 @@ def asked(log: FakeLog) -> list[str]:
     return [request.name for request in log.requests]
 
 
-def test_what_is_under_way_is_answered_and_the_rest_refused(tmp_path: Path) -> None:
+def test_commands_in_flight_are_answered_and_later_ones_refused(tmp_path: Path) -> None:
     log = FakeLog()
     log.commit = False
     with running(tmp_path, log) as node, node.client() as client, node.client() as other:
@@ -80,7 +80,7 @@ def test_a_refusal_is_the_last_word_when_the_node_leaves(tmp_path: Path) -> None
         thread.join(10)
 
 
-def test_what_nobody_can_be_sent_is_refused_at_once(tmp_path: Path) -> None:
+def test_a_stopping_node_without_a_leader_refuses_at_once(tmp_path: Path) -> None:
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("PING")
@@ -109,7 +109,9 @@ def test_a_stop_ends_though_nothing_is_answered(
         assert reader.reply().startswith("-CLUSTERDOWN")
 
 
-def test_when_all_stop_each_waits_for_the_last_writes_of_the_others(tmp_path: Path) -> None:
+def test_each_node_of_a_stopping_cluster_waits_for_the_last_writes_of_the_others(
+    tmp_path: Path,
+) -> None:
     log = FakeLog()
     with running(tmp_path, log) as node:
         loop, fake = service(node).loop, node.consensus()

@@ -17,7 +17,7 @@ from tests.serving.fake import eventually, running
         "PING\r\nHost: x\r\nSET k v\r\n",
     ],
 )
-def test_what_a_browser_sends_is_not_executed(tmp_path, lines: str) -> None:
+def test_an_http_request_is_not_executed(tmp_path, lines: str) -> None:
     with running(tmp_path) as node, node.client() as browser, node.client() as client:
         browser.socket.sendall(lines.encode())
         if lines.startswith("PING"):

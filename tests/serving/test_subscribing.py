@@ -59,7 +59,7 @@ def told(ears: list[Ear], who: int, line: str) -> list[list[bytes]]:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_clients_are_told_what_redis_tells_them(
+def test_subscribers_get_the_same_replies_as_from_redis(
     tmp_path: Path, redis_client: Any, seed: int
 ) -> None:
     dice = random.Random(seed)
@@ -93,7 +93,7 @@ def listening(node: FakeNode, *lines: str) -> Client:
     return client
 
 
-def test_nobody_hears_what_was_said_before(tmp_path: Path) -> None:
+def test_a_new_subscriber_gets_no_earlier_message(tmp_path: Path) -> None:
     """This covers messages that a starting node replays, and those a slow node has yet to apply."""
     log = FakeLog()
     log.append_commands(["publish", "a", "replayed"])
@@ -104,7 +104,7 @@ def test_nobody_hears_what_was_said_before(tmp_path: Path) -> None:
             assert ear.reply() == ["message", "a", "new"]
 
 
-def test_what_a_program_says_right_behind_its_subscription_is_heard(tmp_path: Path) -> None:
+def test_a_message_published_right_after_subscribe_is_delivered(tmp_path: Path) -> None:
     """It publishes on another connection to the same node, before the confirmation arrives."""
     with running(tmp_path) as node, node.client() as client, node.client() as ear:
         reads = len(node.log.reads)
@@ -122,7 +122,7 @@ def test_what_a_program_says_right_behind_its_subscription_is_heard(tmp_path: Pa
         assert ear.reply() == ["message", "b", "later"]
 
 
-def test_without_a_leader_one_may_begin_to_listen(
+def test_a_client_may_subscribe_without_a_leader(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The exception is a node that has yet to catch up on messages from before its start."""
@@ -140,7 +140,7 @@ def test_without_a_leader_one_may_begin_to_listen(
         assert ear.reply() == ["message", "b", "x"]
 
 
-def test_who_does_not_read_is_cut_off_and_others_hear_on(
+def test_a_slow_subscriber_is_disconnected_and_others_continue(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(connection, "SUBSCRIBER_BYTES_MAX", 3 << 20)
@@ -160,7 +160,7 @@ def test_who_does_not_read_is_cut_off_and_others_hear_on(
         quick.close()
 
 
-def test_who_would_miss_messages_is_told_by_the_end_of_the_connection(tmp_path: Path) -> None:
+def test_subscribers_are_disconnected_when_a_snapshot_skips_messages(tmp_path: Path) -> None:
     path = str(tmp_path / "raft_1_1_40.dat")
     write_snapshot(path, Meta(9, 40, 1, 1, b"", {}, 0), [])
     with running(tmp_path / "node") as node, node.client() as other:
@@ -193,7 +193,7 @@ def test_messages_of_one_entry_come_in_its_order(tmp_path: Path) -> None:
         assert [pattern.reply() for _ in wanted] == wanted
 
 
-def test_who_leaves_has_heard_what_was_said_before(tmp_path: Path) -> None:
+def test_an_unsubscribing_client_gets_the_messages_published_before(tmp_path: Path) -> None:
     """Messages buffered for a channel go to the clients that were subscribed at the time."""
     with running(tmp_path) as node, listening(node, "SUBSCRIBE a") as ear, node.client() as other:
         channels = node.store.channels
@@ -221,7 +221,7 @@ def test_subscriptions_that_come_together_share_a_read(tmp_path: Path) -> None:
         assert len(node.log.reads) - reads <= 4  # however many pieces they came in
 
 
-def test_a_connection_has_so_many_subscriptions(
+def test_subscriptions_per_connection_are_limited(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(subscribing, "SUBSCRIPTIONS_MAX", 2)

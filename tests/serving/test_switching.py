@@ -32,7 +32,7 @@ def seconds(node: SentinelEvents, count: int) -> None:
         node.update_status([{"nid": "2", "contact_ms": 9}])
 
 
-def test_a_node_tells_what_clients_of_sentinel_wait_for() -> None:
+def test_a_node_publishes_the_events_that_sentinel_clients_wait_for() -> None:
     channels, ear = Channels(), Ear()
     channels.join(ear, PATTERN, "*")
     node = SentinelEvents(channels, "1", "mymaster")

@@ -69,9 +69,7 @@ def deal(dice: random.Random, number: int) -> list[str]:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_clients_are_told_what_redis_tells_them(
-    tmp_path: Path, redis_client: Any, seed: int
-) -> None:
+def test_invalidations_match_those_of_redis(tmp_path: Path, redis_client: Any, seed: int) -> None:
     dice = random.Random(seed)
     port = redis_client.connection_pool.connection_kwargs["port"]
     redis_client.flushall()
@@ -101,7 +99,7 @@ def test_clients_are_told_what_redis_tells_them(
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_nobody_keeps_what_is_old(tmp_path: Path, seed: int) -> None:
+def test_no_client_caches_a_stale_value(tmp_path: Path, seed: int) -> None:
     """Several clients have reads and writes in flight at the same time."""
     dice = random.Random(seed)
     keys = [f"k{number}" for number in range(6)]
@@ -124,7 +122,7 @@ def test_nobody_keeps_what_is_old(tmp_path: Path, seed: int) -> None:
         assert any(keeper.kept for keeper in keepers)
 
 
-def test_another_connection_may_be_told(tmp_path: Path) -> None:
+def test_invalidations_can_be_redirected_to_another_connection(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client, node.client() as ear:
         number = ear.ask("CLIENT ID")
         ear.ask("SUBSCRIBE __redis__:invalidate")
@@ -146,7 +144,7 @@ def test_another_connection_may_be_told(tmp_path: Path) -> None:
             assert other.take() == [["tracking-redir-broken", number]]
 
 
-def test_an_expired_key_is_told(tmp_path: Path) -> None:
+def test_an_expired_key_is_invalidated(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
         client.ask("SET a 1 PX 1000")
         with Cacher(node.engine.port, "HELLO 3", "CLIENT TRACKING ON", "GET a") as cacher:
@@ -165,7 +163,7 @@ def test_a_key_that_expires_is_nobodys_own_change(tmp_path: Path) -> None:
         assert cacher.take() == [["invalidate", ["a"]]]
 
 
-def test_who_writes_itself_need_not_be_told_but_is_told_of_others(tmp_path: Path) -> None:
+def test_noloop_skips_only_the_writes_of_its_own_connection(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client, Cacher(node.engine.port) as cacher:
         cacher.ask("HELLO 3", "CLIENT TRACKING ON NOLOOP", "GET a")
         cacher.ask("SET a 1", "MULTI", "INCR n", "SET a 2", "EXEC")
@@ -175,7 +173,7 @@ def test_who_writes_itself_need_not_be_told_but_is_told_of_others(tmp_path: Path
 
 
 @pytest.mark.parametrize("mode", ["NOLOOP", "NOLOOP BCAST"])
-def test_who_writes_itself_is_told_of_expired_keys(tmp_path: Path, mode: str) -> None:
+def test_noloop_still_invalidates_expired_keys(tmp_path: Path, mode: str) -> None:
     """Keys expire at the start of an entry, which may have fewer commands than the one before."""
     with running(tmp_path) as node, Cacher(node.engine.port, "HELLO 3") as cacher:
         cacher.ask("SET a 1 PX 1000", f"CLIENT TRACKING ON {mode}", "GET a")
@@ -188,7 +186,7 @@ def test_who_writes_itself_is_told_of_expired_keys(tmp_path: Path, mode: str) ->
         assert cacher.take() == [["invalidate", ["a"]]]
 
 
-def test_what_a_further_worker_writes_is_told(tmp_path: Path) -> None:
+def test_writes_of_an_extra_worker_invalidate_keys(tmp_path: Path) -> None:
     with running(tmp_path) as node, Cacher(node.engine.port, "HELLO 3") as cacher:
         node.worker_map[2] = MergedWorker(None, BaseWorker(), RedisWorker())
         cacher.ask("CLIENT TRACKING ON", "GET a")
@@ -211,7 +209,7 @@ def test_nothing_is_kept_of_clients_that_are_gone(tmp_path: Path) -> None:
         assert stays.ask("SET a 1") == "OK"
 
 
-def test_past_the_limit_the_oldest_keys_are_told(
+def test_the_oldest_keys_are_invalidated_past_the_limit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tracking, "TRACKED_BYTES_MAX", 3 * (tracking.NOTED_BYTES + 1))
@@ -221,7 +219,7 @@ def test_past_the_limit_the_oldest_keys_are_told(
             assert cacher.take() == [["invalidate", ["a"]], ["invalidate", ["b"]]]
 
 
-def test_who_misses_entries_is_told_to_forget_all(tmp_path: Path) -> None:
+def test_all_keys_are_invalidated_when_a_node_may_miss_entries(tmp_path: Path) -> None:
     path = str(tmp_path / "raft_1_1_40.dat")
     write_snapshot(path, Meta(9, 40, 1, 1, b"", {}, 0), [])
     with running(tmp_path / "node") as node, Cacher(node.engine.port) as cacher:

@@ -75,7 +75,7 @@ def test_transactions_of_many_clients_do_not_mix(tmp_path: Path) -> None:
     assert all(first == last == int(between or 0) + 1 for first, between, last in pairs)
 
 
-def test_reads_alone_are_no_entry_and_are_answered_at_the_level_of_their_connection(
+def test_a_transaction_of_reads_adds_no_entry_and_uses_the_level_of_its_connection(
     tmp_path: Path,
 ) -> None:
     log = FakeLog()
@@ -91,7 +91,7 @@ def test_reads_alone_are_no_entry_and_are_answered_at_the_level_of_their_connect
         assert (len(log.records), len(log.reads)) == (entries, rounds + 1)
 
 
-def test_without_a_leader_nothing_of_it_happens_and_one_error_says_so(
+def test_a_transaction_without_a_leader_fails_as_a_whole_with_one_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(propose, "ANSWER_SECONDS", 0.2)
@@ -106,7 +106,7 @@ def test_without_a_leader_nothing_of_it_happens_and_one_error_says_so(
         assert client.ask("GET k") == "1"
 
 
-def test_who_does_not_know_whether_it_happened_is_told_that(tmp_path: Path) -> None:
+def test_a_transaction_with_an_unknown_outcome_is_uncertain(tmp_path: Path) -> None:
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k 1")
@@ -151,7 +151,7 @@ def test_a_transaction_waits_for_room(tmp_path: Path) -> None:
         assert client.reply() == [2]
 
 
-def test_what_does_not_fit_into_an_entry_with_others_has_one_of_its_own(
+def test_a_large_transaction_gets_an_entry_of_its_own(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A transaction that fits in no batch is refused as a whole."""

@@ -71,7 +71,7 @@ def test_a_user_does_what_rules_allow_and_nothing_else(node: FakeNode) -> None:
     assert " user=app " in line
 
 
-def test_who_may_do_everything_is_not_looked_at(node: FakeNode) -> None:
+def test_an_unrestricted_user_is_not_checked(node: FakeNode) -> None:
     user_of(node, "~* &* +@all", "admin")
     user_of(node, "~* &* +@all -get", "other")
     clients = node.in_loop(lambda: list(service(node).front.clients.values()))
@@ -102,7 +102,7 @@ def test_a_script_of_a_transaction_has_the_rules_that_are_in_force_at_its_end(
         assert mine == ("mine" if select == "SELECT 0" else None)
 
 
-def test_changed_rules_count_at_once_and_who_is_gone_is_closed(node: FakeNode) -> None:
+def test_changed_rules_apply_at_once_and_deleted_users_are_disconnected(node: FakeNode) -> None:
     app, admin = user_of(node, "~* +@all"), client_of(node)
     assert app.ask("SET k 1") == "OK"
     assert admin.ask("ACL SETUSER app -set") == "OK"
@@ -122,7 +122,7 @@ def test_changed_rules_count_at_once_and_who_is_gone_is_closed(node: FakeNode) -
     assert admin.ended()
 
 
-def test_who_waits_or_listens_loses_what_is_not_allowed_any_more(node: FakeNode) -> None:
+def test_blocked_clients_and_subscribers_lose_revoked_permissions(node: FakeNode) -> None:
     waiting, admin = user_of(node, "~* &* +@all"), client_of(node)
     listening = client_of(node, "AUTH app pw", "SUBSCRIBE a")
     staying = client_of(node, "AUTH app pw", "SUBSCRIBE b")
@@ -135,7 +135,7 @@ def test_who_waits_or_listens_loses_what_is_not_allowed_any_more(node: FakeNode)
     assert staying.reply() == ["message", "b", "1"]
 
 
-def test_transactions_are_looked_at_when_queued_and_at_exec(node: FakeNode) -> None:
+def test_transactions_are_checked_when_queued_and_at_exec(node: FakeNode) -> None:
     app, admin = user_of(node, "~app:* +@all"), client_of(node)
     assert app.ask("MULTI", "SET app:1 1", "SET x 1", "EXEC") == [
         "OK", "QUEUED", KEY, "-EXECABORT Transaction discarded because of previous errors.",
@@ -179,7 +179,7 @@ def test_scripts_have_the_permissions_of_their_user(node: FakeNode, call: str) -
     assert {("key", "lua", "x", "app"), ("command", "lua", "del", "app")} <= entries
 
 
-def test_a_write_that_is_carried_is_looked_at(node: FakeNode) -> None:
+def test_a_write_inside_raft_once_is_checked(node: FakeNode) -> None:
     app = user_of(node, "~app:* +set +eval +@connection")
     once = f"RAFT.ONCE s {{}} {app.ask('RAFT.CLOCK') + 1000} "
     assert app.ask(once.format(1) + "SET x 1") == KEY
@@ -225,7 +225,7 @@ def test_the_password_of_the_settings_is_one_of_the_default_users(tmp_path: Path
         assert client_of(node).ask("GET k").startswith("-NOAUTH"), "it cannot be opened"
 
 
-def test_what_is_sent_with_a_password_is_the_users_already(tmp_path: Path) -> None:
+def test_commands_pipelined_behind_auth_run_as_the_new_user(tmp_path: Path) -> None:
     with running(tmp_path, password="own") as node:
         admin = client_of(node, "AUTH own", "ACL SETUSER app on >pw ~app:* +get", "SET x 1")
         for line in ("AUTH app pw", "HELLO 2 AUTH app pw"):
@@ -247,7 +247,7 @@ def test_users_of_a_snapshot_count(node: FakeNode, tmp_path: Path) -> None:
         assert app.ask("GET x", "GET app:1") == [KEY, None]
 
 
-def test_what_was_refused_is_remembered(node: FakeNode) -> None:
+def test_acl_log_records_refusals(node: FakeNode) -> None:
     app, admin = user_of(node, "~app:* +get"), client_of(node)
     for _ in range(3):
         app.ask("GET x")

@@ -47,7 +47,7 @@ def test_an_element_is_put_back_while_the_node_stops(tmp_path: Path) -> None:
         assert queue_of(node) == ["x"]
 
 
-def test_who_cannot_give_back_is_told_what_happened_while_the_node_stops(tmp_path: Path) -> None:
+def test_a_move_that_cannot_be_undone_is_answered_while_the_node_stops(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as waiter:
         begin_to_take(node, waiter, "BLMOVE queue other LEFT LEFT 0")
         stop = threading.Thread(target=node.engine.stop)
@@ -78,7 +78,7 @@ def test_an_element_is_put_back_when_there_is_a_leader_again(tmp_path: Path) -> 
         eventually(lambda: queue_of(node) == ["x"])
 
 
-def test_what_comes_while_an_answer_is_on_hold_is_not_missed(tmp_path: Path) -> None:
+def test_an_element_that_arrives_while_a_reply_is_held_is_not_missed(tmp_path: Path) -> None:
     agreed = 0
     with running(tmp_path) as node, node.client() as waiter, node.client() as client:
         front = service(node).front

@@ -146,7 +146,7 @@ def state(node: FakeNode) -> Any:
     return node.in_loop(lambda: [*store.dump_items(), store.now_ms])
 
 
-def test_who_loads_a_snapshot_or_runs_the_log_again_comes_to_the_same_verdict(
+def test_watch_gives_the_same_result_after_a_snapshot_or_a_replay(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Watching, "second_passed", lambda self: None)  # no periodic cleanup
@@ -173,7 +173,7 @@ def test_who_loads_a_snapshot_or_runs_the_log_again_comes_to_the_same_verdict(
             assert state(node) == wanted
 
 
-def test_a_program_s_own_commands_and_dice_work_inside(tmp_path: Path) -> None:
+def test_handlers_and_random_numbers_work_in_a_watched_transaction(tmp_path: Path) -> None:
     log = FakeLog()
 
     def draw(node: Any, words: Any) -> str:
@@ -264,7 +264,7 @@ def test_watches_that_nobody_needs_go(tmp_path: Path) -> None:
         eventually(lambda: [keys for _, keys in node.in_loop(known.dump)] == [["d"]])
 
 
-def test_what_is_watched_has_bounds(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watched_keys_are_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with running(tmp_path) as node, talkers(node.engine.port, 3) as (one, two, three):
         half = "k" * (WATCH_BYTES_MAX // 2)
         assert one.ask(f"WATCH {half}") == "OK"

@@ -60,7 +60,7 @@ def test_keys_of_other_groups_are_redirected(two):
         ("CLUSTER FORGET {own}", "cannot be removed"),
     ],
 )
-def test_refusals(two, command, error):
+def test_invalid_commands_are_refused_with_their_reason(two, command, error):
     own, other = (two.ask(number, "CLUSTER", "MYID") for number in range(2))
     with pytest.raises(redis.ResponseError, match=error):
         two.ask(0, *command.format(own=own, other=other).split())
@@ -80,7 +80,7 @@ def test_a_command_that_ran_once_is_still_checked_where_it_is_forbidden(two):
                 client.eval("return 1", 1, "foo")
 
 
-def test_redis_tools(two):
+def test_redis_cli_and_redis_benchmark_work_in_cluster_mode(two):
     two.wait_for_map()
     check = subprocess.check_output(["redis-cli", "--cluster", "check", two[0].addr], text=True)
     assert "All nodes agree" in check and "All 16384 slots covered" in check
@@ -212,7 +212,7 @@ def test_a_move_into_a_full_cache_fails_instead_of_emptying_it(two):
     assert two.ask(1 - source, "DEL", f"{{{cached}}}large") == 1
 
 
-def test_backup_restore_and_import(two, tmp_path):
+def test_all_groups_are_backed_up_restored_and_imported(two, tmp_path):
     file, keys = tmp_path / "backup", [f"saved{number}" for number in range(20)]
     with two.client() as client:
         client.flushall()

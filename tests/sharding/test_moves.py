@@ -235,7 +235,7 @@ def test_rebalancing_moves_as_few_slots_as_possible(before, after, moved):
         ({"group_number": 1, "group_seeds": "a:1", "leader_tasks": [print]}, "only in group 0"),
     ],
 )
-def test_settings_that_do_not_fit_groups(given, error):
+def test_settings_that_do_not_fit_groups_are_refused(given, error):
     with pytest.raises(ConfigError, match=error):
         RaftNode("1", "127.0.0.1:5010", **given)
 

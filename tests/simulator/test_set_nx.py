@@ -14,7 +14,7 @@ from tests.simulator.run import Simulation
 SEEDS = 60 if IS_LONG else 4
 
 
-def test_set_nx_in_place_of_setnx(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_set_nx_is_linearizable_when_it_skips_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
     call, answered, join = clients.SimCall, clients.Clients._answered, reader.Reader.join_idle
     skipped = []
 

@@ -263,7 +263,9 @@ def test_a_key_that_leaves_no_room_is_named() -> None:
         written(store, FakeDisk())
 
 
-def test_a_list_that_no_record_holds(tmp_path: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_list_larger_than_a_record_survives_a_snapshot(
+    tmp_path: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Uses the production sizes."""
     shorten(monkeypatch, RECORD_BYTES_MAX - HEADER_SIZE - 5, SNAPSHOT_CHUNK_BYTES)
     store, path = Store(), str(tmp_path / "x.dat")

@@ -9,7 +9,7 @@ import pytest
 from pyraft_fast.storage.small import read_small, write_small
 
 
-def test_it_says_what_was_written_last(tmp_path: Path) -> None:
+def test_a_small_file_holds_the_last_value_written(tmp_path: Path) -> None:
     path = str(tmp_path / "note")
     assert read_small(path) is None
     for value in ([1, {"a": [2, True]}], None, "text"):
@@ -18,7 +18,7 @@ def test_it_says_what_was_written_last(tmp_path: Path) -> None:
     assert [one.name for one in tmp_path.iterdir()] == ["note"]
 
 
-def test_one_that_is_not_whole_says_nothing(tmp_path: Path) -> None:
+def test_a_damaged_small_file_reads_as_none(tmp_path: Path) -> None:
     path = tmp_path / "note"
     assert write_small(str(path), ["a", 5])
     whole = path.read_bytes()
@@ -27,7 +27,9 @@ def test_one_that_is_not_whole_says_nothing(tmp_path: Path) -> None:
         assert read_small(str(path)) is None
 
 
-def test_a_disk_that_takes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_write_is_reported_and_a_leftover_does_not_block_the_next(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     assert not write_small(str(tmp_path / "nowhere" / "note"), 1)
     (tmp_path / "note.tmp").write_text("left by a crash")
     assert write_small(str(tmp_path / "note"), 1)

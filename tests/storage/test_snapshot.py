@@ -46,7 +46,7 @@ def put(disk: FakeDisk, index: int = 40, items: list[tuple[object, ...]] = ITEMS
     return path
 
 
-def test_what_was_written_is_read():
+def test_a_snapshot_is_read_as_it_was_written():
     disk = FakeDisk()
     path = put(disk)
     assert snapshot.read_meta(path, disk) == meta()
@@ -333,7 +333,7 @@ def test_a_snapshot_that_is_to_be_loaded_stays_and_parts_of_older_ones_go():
     assert sorted(disk.files) == sorted([*paths[2:], newer._path])
 
 
-def test_power_lost_at_every_step_of_writing():
+def test_a_power_loss_at_any_step_of_writing_leaves_a_valid_snapshot():
     total = 100
     at = 0
     while at < total:
@@ -428,7 +428,7 @@ def test_a_full_disk_keeps_what_arrived():
     partial.finish()
 
 
-def test_what_could_not_be_synced_is_not_believed_the_next_time():
+def test_a_transfer_does_not_resume_from_bytes_whose_sync_failed():
     """The kernel marks the pages clean, still serves them, and lets the next sync succeed."""
     data = sent(FakeDisk())
     for seed in range(30):
@@ -447,7 +447,7 @@ def test_what_could_not_be_synced_is_not_believed_the_next_time():
         assert snapshot.verify_snapshot(path, disk) == meta()
 
 
-def test_what_cannot_be_read_back_is_written_anew(monkeypatch):
+def test_a_transfer_that_cannot_be_read_back_starts_over(monkeypatch):
     """Otherwise the transfer would resume at the end forever, and hit the same bad block."""
     data = sent(FakeDisk())
     disk = FakeDisk()
@@ -465,7 +465,7 @@ def test_what_cannot_be_read_back_is_written_anew(monkeypatch):
     receive_again(disk, data)
 
 
-def test_power_lost_while_a_snapshot_arrives():
+def test_a_transfer_survives_a_power_loss_at_any_step():
     data = sent(FakeDisk())
     for at in range(1, 40):
         disk = FakeDisk(at)

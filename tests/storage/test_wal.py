@@ -94,7 +94,7 @@ def test_a_staged_group_is_written_by_the_caller():
     assert Wal.open(FOLDER, NID, disk=disk, segment_bytes=SEGMENT_BYTES)[1].last == 5
 
 
-def test_what_is_more_than_one_synced_write_is_not_staged():
+def test_a_group_that_needs_more_than_one_synced_write_is_not_staged():
     driver = opened(FakeDisk())
     wal = driver.wal
     state = HardState(1, NID, 0)

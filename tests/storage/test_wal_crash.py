@@ -63,7 +63,7 @@ def test_a_segment_whose_name_was_not_durable_is_after_the_next_start(seed):
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_power_lost_while_a_killed_process_recovers(seed):
+def test_the_log_survives_a_power_loss_during_recovery(seed):
     """The page cache has every write, but the disk does not. Recovery must not claim too much."""
     at = 0
     finished = False
@@ -116,7 +116,7 @@ def test_a_failed_sync_is_never_tried_again():
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_what_a_failed_sync_left_in_memory_only_is_written_again(seed):
+def test_entries_left_in_the_page_cache_by_a_failed_sync_are_written_again(seed):
     """The process dies of a failed sync, starts again, and then the power goes."""
     disk = FakeDisk(seed)
     driver = opened(disk)
@@ -241,7 +241,7 @@ def crash_everywhere(seed: int, stride: int = 1) -> int:
 
 
 @pytest.mark.parametrize("seed", sample(4, range(12)))
-def test_power_lost_at_every_step(seed):
+def test_the_log_survives_a_power_loss_at_every_step(seed):
     assert crash_everywhere(seed) > 20
 
 
@@ -295,7 +295,7 @@ def test_older_segments_may_go_after_a_replacement_was_lost(seed: int, count: in
 @settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))
 @example(35893, 80)
 @given(st.integers(100, 1 << 32), st.integers(1, 200))
-def test_power_lost_somewhere_in_any_life(seed, at):
+def test_the_log_survives_a_power_loss_in_any_random_history(seed, at):
     disk = FakeDisk(seed ^ at)
     driver = Driver(disk, 4096)
     disk.crash_at = at

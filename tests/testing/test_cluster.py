@@ -84,7 +84,7 @@ def test_a_handler_table_works_as_well(cluster: Cluster) -> None:
     assert cluster.node.data == {"k": "b"}
 
 
-def test_handlers_are_looked_at_too(cluster: Cluster) -> None:
+def test_plain_handlers_are_checked_for_purity_too(cluster: Cluster) -> None:
     with pytest.raises(ConfigError, match=r"note uses time.time\(\).*; use node.now\(\)"):
         cluster.handlers["note"] = [do_note, "we", 0, 0]
 
@@ -148,7 +148,7 @@ def test_without_a_majority_commands_are_refused(cluster: Cluster) -> None:
     assert orders.add("a", "pen", 3)
 
 
-def test_who_waits_gets_what_comes_later(cluster: Cluster) -> None:
+def test_a_waiting_caller_gets_an_item_that_arrives_later(cluster: Cluster) -> None:
     stock = cluster[Stock]
     began = cluster.now
     assert stock.take_one(5) is None
@@ -175,7 +175,7 @@ def test_other_threads_may_call(cluster: Cluster) -> None:
     assert len({clock.draw(), clock.draw()}) == 2
 
 
-def test_what_cannot_be_found_elsewhere_is_said() -> None:
+def test_a_machine_that_cannot_be_imported_causes_a_warning() -> None:
     class Local(Machine):
         count: int = 0
 

@@ -54,12 +54,12 @@ def test_callers_that_wait_are_part_of_the_sequence() -> None:
     assert str(failed.value).count("\n") == 4
 
 
-def test_a_machine_that_is_refused_needs_no_sequence() -> None:
+def test_an_impure_machine_is_refused_before_any_sequence_runs() -> None:
     with pytest.raises(ConfigError, match=r"open.note uses time.time\(\)"):
         fuzz(Open)
 
 
-def test_an_invariant_is_held_after_each_step() -> None:
+def test_an_invariant_is_checked_after_each_step() -> None:
     def is_sound(cluster: Cluster) -> bool:
         return cluster[Leaking].count() >= 0
 
@@ -130,7 +130,7 @@ def test_values_are_shown_as_code() -> None:
     assert code_of(value) == wanted
 
 
-def test_who_has_no_hypothesis_is_told_what_to_install() -> None:
+def test_a_missing_hypothesis_is_reported_with_the_install_command() -> None:
     code = "import sys; sys.modules['hypothesis'] = None\nfrom pyraft_fast.testing import fuzz"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60)
     assert done.returncode == 1

@@ -172,7 +172,7 @@ def test_the_feed_follows_writes_expiry_and_restarts(cluster: Cluster) -> None:
         next(node.changes(Desk))
 
 
-def test_a_condition_times_out_on_the_cluster_s_clock(cluster: Cluster) -> None:
+def test_a_condition_times_out_on_the_cluster_clock(cluster: Cluster) -> None:
     with pytest.raises(TimeoutError):
         cluster.node.until(Desk, lambda desk: desk.notes, 3600).get()
     assert cluster.now.hour == 1
@@ -214,7 +214,7 @@ def test_a_call_that_timed_out_takes_nothing_until_it_is_asked_again(cluster: Cl
     assert call.done() and call.get() == "a"
 
 
-def test_other_threads_wait_for_the_test_s_writes_and_end_with_it() -> None:
+def test_other_threads_wait_for_the_writes_of_the_test_and_end_with_it() -> None:
     with ThreadPoolExecutor(2) as pool, Cluster(Desk) as cluster:
         node, keys = cluster.node, []
         following = pool.submit(lambda: [keys.append(one.key) for one in node.changes(Desk)])
@@ -231,7 +231,7 @@ class Shop(Node):
         return f"hello from {self.nid}"
 
 
-def test_a_cluster_takes_the_place_of_a_program_s_node(tmp_path: Path) -> None:
+def test_a_cluster_takes_the_place_of_the_node_of_a_program(tmp_path: Path) -> None:
     node = Shop("shop", "127.0.0.1:1", folder=tmp_path / "data", machines=[Desk])
     node.worker.handler["double"] = [do_double, "r", 1, 1]
     put, get = node[Desk].put, node.sync[Desk].get  # as routes are bound on import

@@ -29,7 +29,7 @@ class Locks(Machine):
         return self.owners.get(name)
 
 
-def test_who_waits_for_a_lock_gets_it_when_it_ends_or_is_freed(cluster: Cluster) -> None:
+def test_a_waiter_gets_a_lock_when_it_expires_or_is_freed(cluster: Cluster) -> None:
     locks, later = cluster[Locks], cluster.later[Locks]
     assert locks.take("door", "ann")
     assert not locks.take("door", "bob")
@@ -45,7 +45,7 @@ def test_who_waits_for_a_lock_gets_it_when_it_ends_or_is_freed(cluster: Cluster)
     assert locks.take("door", "dan", 60)  # waits until the lock expires
 
 
-def test_who_waits_at_a_node_that_restarts_is_told(cluster: Cluster) -> None:
+def test_a_waiter_fails_when_its_node_restarts(cluster: Cluster) -> None:
     cluster[Locks].take("door", "ann")
     bob = cluster.later[Locks].take("door", "bob", 60)
     cluster.restart()

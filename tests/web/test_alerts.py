@@ -30,7 +30,7 @@ CASES = {
 
 @pytest.mark.skipif(not shutil.which("promtool"), reason="promtool is not installed")
 @pytest.mark.parametrize("case", CASES)
-def test_critical_alerts(tmp_path: Path, case: str) -> None:
+def test_critical_alerts_fire_only_in_their_cases(tmp_path: Path, case: str) -> None:
     series, alert = CASES[case]
     expected = [{"labels": f'{{alertname="{alert}"}}', "value": 1}] if alert else []
     query = 'count by (alertname) (ALERTS{severity="critical",alertstate="firing"})'

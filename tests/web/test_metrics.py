@@ -86,7 +86,7 @@ def test_histograms_are_cumulative_and_end_with_all() -> None:
     assert found["pyraft_log_sync_seconds_sum", ""] == pytest.approx(0.0024)
 
 
-def test_what_a_follower_does_not_know_is_left_out() -> None:
+def test_metrics_that_a_follower_does_not_know_are_left_out() -> None:
     known = facts(role="follower")
     del known["voters_reached"]
     body, _ = expose(known, "")

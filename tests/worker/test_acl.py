@@ -156,7 +156,7 @@ acl log 1 2; acl log reset; acl save x; acl dryrun default config; acl dryrun de
 
 
 @pytest.mark.parametrize("line", ASKED.strip().replace("\n", "; ").split("; "))
-def test_what_acl_answers(line: str, their: Any, node: FakeNode) -> None:
+def test_acl_subcommands_answer_as_in_redis(line: str, their: Any, node: FakeNode) -> None:
     for name in ("u", "copy"):
         answer(their, "acl", "deluser", name)
     words = line.split()
@@ -337,7 +337,7 @@ def test_command_info_has_the_flags_and_key_specs_of_redis(their: Any, node: Fak
         "nosuch a", "get a b", "get", "zunion 3 a",
     ],
 )  # fmt: skip
-def test_keys_and_their_flags(line: str, their: Any, node: FakeNode) -> None:
+def test_keys_and_their_flags_are_those_of_redis(line: str, their: Any, node: FakeNode) -> None:
     for subcommand in ("getkeys", "getkeysandflags"):
         words = ["command", subcommand, *line.split()]
         assert plain(node.ask(*words)) == answer(their, *words)

@@ -37,7 +37,7 @@ def test_a_bitmap_is_not_decoded_for_each_bit(node: FakeNode) -> None:
     assert node.run("bitcount", "k") == 9
 
 
-def test_a_change_of_bits_keeps_the_end_of_a_key(node: FakeNode) -> None:
+def test_a_change_of_bits_keeps_the_deadline_of_a_key(node: FakeNode) -> None:
     node.run("set", "k", "text", "EX", "100")
     node.run("setbit", "k", "99", "1")
     node.run("bitfield", "k", "SET", "u8", "0", "1")

@@ -143,7 +143,7 @@ type s | string
 """
 
 
-def test_tree_commands_step_by_step(node: FakeNode) -> None:
+def test_tree_commands_give_the_expected_replies(node: FakeNode) -> None:
     for line in TREE.strip().splitlines():
         command, want = line.split(" | ")
         assert str(run(node, command)) == want, command
@@ -275,7 +275,7 @@ def test_flushing_takes_everything(node: FakeNode) -> None:
         ("x\ny*", ["x\nyz"], ["xy"]),
     ],
 )
-def test_patterns(pattern: str, yes: list[str], no: list[str]) -> None:
+def test_patterns_match_the_right_words(pattern: str, yes: list[str], no: list[str]) -> None:
     matches = glob(pattern)
     assert all(matches(word) for word in yes)
     assert not any(matches(word) for word in no)
@@ -295,7 +295,7 @@ def test_a_hostile_pattern_costs_little(node: FakeNode) -> None:
 
 
 @pytest.mark.parametrize("word", ["1_0", "\u0661", "1.0", "", " 1", "9" * 5000, None, "-0", "0x1"])
-def test_words_that_are_no_integers(word: Any) -> None:
+def test_a_word_that_is_not_an_integer_is_refused(word: Any) -> None:
     with pytest.raises(CommandError):
         integer(word)
 

@@ -158,7 +158,7 @@ def test_a_programs_own_command_is_described_by_its_docstring(node: FakeNode) ->
         ("get", "-ERR wrong number of arguments for 'command|getkeys' command"),
     ],
 )
-def test_command_getkeys(node: FakeNode, line: str, keys: Any) -> None:
+def test_command_getkeys_finds_the_keys(node: FakeNode, line: str, keys: Any) -> None:
     assert run(node, f"command getkeys {line}") == keys
 
 
@@ -170,7 +170,7 @@ def test_command_list_filters(node: FakeNode) -> None:
     assert run(node, "command nosuch").startswith("-ERR unknown subcommand 'nosuch'")
 
 
-def test_small_commands(node: FakeNode) -> None:
+def test_ping_echo_time_and_other_small_commands_answer(node: FakeNode) -> None:
     assert type(node.run("ping")) is Status
     assert run(node, "ping hello") == run(node, "echo hello") == "hello"
     assert run(node, "wait 1 100") == 1
@@ -223,7 +223,7 @@ def test_older_names_of_redis_mean_the_same(node: FakeNode) -> None:
     }  # fmt: skip
 
 
-def test_config(node: FakeNode) -> None:
+def test_config_gets_and_sets_values(node: FakeNode) -> None:
     assert run(node, "config get save nosuch") == {"save": ""}
     assert run(node, "config set maxmemory 1gb") is True
     assert run(node, "config get appendonly maxmemory*") == {
@@ -326,7 +326,7 @@ def test_memory_usage_grows_with_the_value(node: FakeNode) -> None:
      ("set k " + "\u00e9" * 22, "embstr"), ("set k " + "\u00e9" * 23, "raw"),
      ("rpush k a", "quicklist"), ("hset k a b", "hashtable"), ("zadd k 1 a", "skiplist")],
 )  # fmt: skip
-def test_object(node: FakeNode, line: str, encoding: str) -> None:
+def test_object_reports_encoding_and_refcount(node: FakeNode, line: str, encoding: str) -> None:
     run(node, line)
     assert run(node, "object encoding k") == encoding
     assert run(node, "object refcount k") == 1
@@ -346,7 +346,7 @@ def test_a_dead_member_is_shown_as_gone(node: FakeNode, sign: dict[str, Any]) ->
     assert [one["health"] for one in shard["nodes"]] == ["online", "fail", "online"]
 
 
-def test_commands_that_tools_send_in_passing(node: FakeNode) -> None:
+def test_commands_that_tools_send_in_passing_are_answered(node: FakeNode) -> None:
     assert run(node, "module list") == []
     assert "not supported" in run(node, "module load x.so")
     assert run(node, "bgrewriteaof") == "Background append only file rewriting started"

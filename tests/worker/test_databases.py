@@ -35,7 +35,7 @@ def test_keyspaces_that_exchange_their_keys_stay_dicts() -> None:
     assert ours[0] == plain[0]
 
 
-def test_what_changes_in_another_database_is_noted_while_that_is_wanted() -> None:
+def test_changes_in_another_database_are_recorded_on_request() -> None:
     def words(value: str, number: int = 1) -> list[Any]:
         databases = Store().databases
         databases.enter(0).level = 2

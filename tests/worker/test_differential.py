@@ -29,7 +29,7 @@ from tests.worker.redis_replies import (
 
 @pytest.mark.parametrize("seed", sample(3, range(6)))
 @pytest.mark.parametrize("family", [*FAMILIES, None], ids=lambda f: getattr(f, "__name__", "all"))
-def test_same_replies_as_redis(redis_client: Any, family: Any, seed: int) -> None:
+def test_replies_match_those_of_redis(redis_client: Any, family: Any, seed: int) -> None:
     dealer = Dealer(seed)
     node = FakeNode()
     node.clock_ms = redis_client.time()[0] * 1000

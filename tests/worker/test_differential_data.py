@@ -23,7 +23,7 @@ from tests.worker.redis_replies import compared, of_redis, ours, plain
 
 @pytest.mark.parametrize("seed", sample(3, range(8)))
 @pytest.mark.parametrize("family", FAMILIES, ids=lambda f: f.__name__)
-def test_same_replies_as_redis(redis_client: Any, family: Any, seed: int) -> None:
+def test_replies_match_those_of_redis(redis_client: Any, family: Any, seed: int) -> None:
     dealer = Dealer(seed)
     node = FakeNode()
     node.clock_ms = redis_client.time()[0] * 1000

@@ -73,14 +73,14 @@ def upgraded(node: FakeNode, client: Any) -> FakeNode:
 
 @pytest.mark.parametrize("seed", sample(1, range(6)))
 @pytest.mark.parametrize("lines", [FIELDS + PAST, STRINGS, COUNTS], ids=["hash", "string", "count"])
-def test_same_replies(newer_client: Any, lines: str, seed: int) -> None:
+def test_replies_match_those_of_a_newer_server(newer_client: Any, lines: str, seed: int) -> None:
     node, history = upgraded(FakeNode(), newer_client), commands(lines, seed, 1500)
     for at, command in enumerate(history):
         theirs = essence(command, of_redis(newer_client, command))
         assert essence(command, ours(node, command)) == theirs, f"turn {at}: {command}"
 
 
-def test_same_events_of_fields(newer_client: Any) -> None:
+def test_events_of_fields_match_those_of_a_newer_server(newer_client: Any) -> None:
     node = upgraded(Telling(), newer_client)
     node.store.changes.choose_events("AE")
     ear = Ear(node)

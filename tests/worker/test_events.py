@@ -22,7 +22,7 @@ SILENT = {"tree", "pubsub", "scripting", "server", "cluster"}  # groups without 
 
 
 @pytest.mark.parametrize("family", [*FAMILIES, *MORE, popping, None])
-def test_same_messages_as_redis(redis_client: Any, family: Any) -> None:
+def test_notifications_match_those_of_redis(redis_client: Any, family: Any) -> None:
     dealer, node = Dealer(3), Telling()
     node.clock_ms = redis_client.time()[0] * 1000
     node.store.agree(Agreement(level=2))
@@ -68,7 +68,9 @@ def test_same_messages_as_redis(redis_client: Any, family: Any) -> None:
         "SET a 1;MOVE a 1;SET b 2;COPY b c DB 3;COPY b a;MOVE a 1;MOVE b 1;SET b 2;MOVE b 1",
     ],
 )
-def test_same_messages_as_redis_of_streams_and_databases(redis_client: Any, commands: str) -> None:
+def test_notifications_of_streams_and_databases_match_those_of_redis(
+    redis_client: Any, commands: str
+) -> None:
     node = Telling()
     node.store.agree(Agreement(level=2))
     node.store.changes.choose_events("AnKE")

@@ -53,7 +53,7 @@ def test_hot_keys_stay(name: str, seed: int) -> None:
     assert left > 0.85 * len(hot), left
 
 
-def test_what_was_used_most_stays_though_others_came_later() -> None:
+def test_a_frequently_used_key_outranks_a_more_recent_one() -> None:
     uses = Uses(True, 1, 5)
     for _ in range(500):
         uses.used("often")
@@ -64,7 +64,7 @@ def test_what_was_used_most_stays_though_others_came_later() -> None:
     assert uses.worth("often") == 0, "that was long ago"
 
 
-def test_what_is_known_outlasts_a_larger_table() -> None:
+def test_recorded_uses_survive_the_growth_of_their_table() -> None:
     uses = Uses(False, 7, 1)
     uses.used("a")
     uses.fit(100_000)
@@ -73,7 +73,7 @@ def test_what_is_known_outlasts_a_larger_table() -> None:
     assert uses.places == 1 << 24, "bounded"
 
 
-def test_keys_that_end_soon_go_first() -> None:
+def test_keys_that_expire_soon_are_evicted_first() -> None:
     store = store_of(100)
     for at in range(50):
         store.set_deadline(f"k{at}", 1_000_000 + at)
@@ -82,7 +82,7 @@ def test_keys_that_end_soon_go_first() -> None:
 
 
 @pytest.mark.parametrize("name", [name for name in POLICIES if name.startswith("volatile")])
-def test_keys_without_an_end_stay(name: str) -> None:
+def test_keys_without_a_deadline_stay(name: str) -> None:
     store = store_of(100)
     policy = Policy.of(name)
     assert policy.choose(store, 10, 5, Uses(False, 1, 1), Dice(1)) == []

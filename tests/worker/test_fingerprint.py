@@ -75,7 +75,9 @@ def load(tmp_path: Path) -> Callable[[str], Any]:
         ("os.getcwd()", "os.sep"),  # may differ between nodes
     ],
 )
-def test_the_same_code(load: Callable[[str], Any], old: str, new: str) -> None:
+def test_equivalent_code_has_the_same_fingerprint(
+    load: Callable[[str], Any], old: str, new: str
+) -> None:
     one, two = load(PROGRAM), load(PROGRAM.replace(old, new))
     assert PROGRAM.count(old) == 1
     for name in ("price", "other", "limited"):
@@ -93,7 +95,9 @@ def test_the_same_code(load: Callable[[str], Any], old: str, new: str) -> None:
         ("share(limit)", "share(-limit)", {"limited"}),
     ],
 )
-def test_other_code(load: Callable[[str], Any], old: str, new: str, changed: set[str]) -> None:
+def test_changed_code_has_another_fingerprint(
+    load: Callable[[str], Any], old: str, new: str, changed: set[str]
+) -> None:
     one, two = load(PROGRAM), load(PROGRAM.replace(old, new))
     for name in ("price", "other", "limited"):
         same = fingerprint(getattr(one, name)) == fingerprint(getattr(two, name))
@@ -105,7 +109,7 @@ def test_the_names_of_functions_do_not_count(load: Callable[[str], Any]) -> None
     assert fingerprint(load(PROGRAM).price) == fingerprint(load(later).price_1)
 
 
-def test_where_nobody_can_tell(load: Callable[[str], Any]) -> None:
+def test_a_function_without_source_has_no_fingerprint(load: Callable[[str], Any]) -> None:
     assert fingerprint(len) == 0
     scope: dict[str, Any] = {"__name__": "nowhere"}
     exec("def unwritten(node, words): return 1", scope)

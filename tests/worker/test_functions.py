@@ -146,7 +146,7 @@ def test_functions_answer_as_in_redis(ours: FakeNode, redis_client: Any) -> None
     assert ours.data == {"k": "v"}
 
 
-def test_all_around_functions_is_as_in_redis(ours: FakeNode, redis_client: Any) -> None:
+def test_function_subcommands_answer_as_in_redis(ours: FakeNode, redis_client: Any) -> None:
     for command in AROUND:
         same(ours, redis_client, command)
 
@@ -185,7 +185,7 @@ def test_a_broken_payload_is_refused(ours: FakeNode, data: bytes) -> None:
     )  # fmt: skip
 
 
-def test_what_a_function_leaves_in_its_library_is_gone(ours: FakeNode) -> None:
+def test_a_function_keeps_no_state_between_calls(ours: FakeNode) -> None:
     code = "local n = 0 redis.register_function('f', function() n = n + 1 return n end)"
     ours.run("function", "load", HEAD + code)
     assert [ours.run("fcall", "f", 0) for _ in range(3)] == [1, 1, 1]

@@ -22,7 +22,7 @@ def test_sines_are_right(name: str, most: float) -> None:
         assert getattr(trigonometry, name)(angle) == pytest.approx(right, rel=1e-15, abs=1e-15)
 
 
-def test_what_is_stored_does_not_come_from_the_sines_of_this_machine(
+def test_stored_distances_do_not_depend_on_the_math_library(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node.run(

@@ -53,5 +53,5 @@ def test_some_commands_grow_with_some_words(node: FakeNode, line: str, grows: bo
         ("#!lua flags=allow-stale\nredis.call('set', KEYS[1], 1)", True),
     ],
 )  # fmt: skip
-def test_what_a_script_calls_says_whether_it_grows(script: str, grows: bool) -> None:
+def test_the_commands_of_a_script_decide_whether_it_may_grow(script: str, grows: bool) -> None:
     assert of_text(script) is grows

@@ -50,7 +50,7 @@ def test_damaged_values_are_refused(node: FakeNode, value: bytes) -> None:
     assert node.data["k"] == value
 
 
-def test_what_is_written_keeps_the_end_of_a_key(node: FakeNode) -> None:
+def test_writes_keep_the_deadline_of_a_key(node: FakeNode) -> None:
     node.run("pfadd", "k", "a")
     node.run("expire", "k", "100")
     node.run("pfadd", "k", "b")

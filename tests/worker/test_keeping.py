@@ -103,7 +103,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("name", REFUSED)
-def test_what_no_snapshot_brings_back_is_refused_where_it_is_set(name: str) -> None:
+def test_a_value_that_no_snapshot_can_hold_is_refused_on_assignment(name: str) -> None:
     value, reason = REFUSED[name]
     node = Node()
     node.data["k"] = "before"
@@ -129,7 +129,7 @@ KEYS: dict[str, tuple[Any, str]] = {
 
 
 @pytest.mark.parametrize("name", KEYS)
-def test_so_is_a_key(name: str) -> None:
+def test_a_key_that_no_snapshot_can_hold_is_refused(name: str) -> None:
     key, reason = KEYS[name]
     with pytest.raises(TypeError, match=f"^{reason} cannot be a key of the data; use a str"):
         run(Node(), put, key, 1)
@@ -183,14 +183,14 @@ VALUES = st.recursive(
 
 
 @given(VALUES)
-def test_what_can_be_stored_comes_back_as_it_was(value: Any) -> None:
+def test_a_storable_value_survives_a_snapshot(value: Any) -> None:
     if _digest.storable(value):
         assert _digest.digest(reloaded(value)) == _digest.digest(value)
         assert type(reloaded(value)) is type(value)
 
 
 @given(VALUES)
-def test_what_is_refused_would_not(value: Any) -> None:
+def test_a_refused_value_would_not_survive_a_snapshot(value: Any) -> None:
     if not _digest.storable(value):
         try:
             after = reloaded(value)
@@ -219,7 +219,7 @@ IN_PLACE: dict[str, Callable[[Any], Any]] = {
 
 
 @pytest.mark.parametrize("name", IN_PLACE)
-def test_what_is_changed_in_place_is_as_before_where_it_cannot_be_stored(name: str) -> None:
+def test_an_unstorable_change_in_place_is_rolled_back(name: str) -> None:
     node = account()
     with pytest.raises(TypeError, match=r"^key 'ann': .* cannot be stored, at \['"):
         run(node, lambda node, words: IN_PLACE[name](node.data["ann"]))
@@ -228,7 +228,7 @@ def test_what_is_changed_in_place_is_as_before_where_it_cannot_be_stored(name: s
     assert node.data["ann"]["balance"] == 7
 
 
-def test_the_same_where_the_handler_raises_something_else() -> None:
+def test_an_unstorable_change_is_rolled_back_when_the_handler_raises() -> None:
     def do(node: Node, words: list[Any]) -> None:
         node.data["ann"]["at"] = DAY
         raise KeyError("bob")
@@ -240,7 +240,7 @@ def test_the_same_where_the_handler_raises_something_else() -> None:
     assert node.data == account().data
 
 
-def test_what_a_handler_changed_before_it_raised_stays() -> None:
+def test_a_storable_change_stays_when_the_handler_raises() -> None:
     def do(node: Node, words: list[Any]) -> None:
         node.data["ann"]["balance"] = 6
         raise KeyError("bob")
@@ -261,14 +261,14 @@ def many() -> Node:
 
 
 @pytest.mark.parametrize(("key", "name"), [("all", "u500"), ("by number", 500), ("few", "u7")])
-def test_of_a_large_dict_that_is_found_which_the_words_name(key: str, name: Any) -> None:
+def test_entries_of_a_large_dict_that_the_command_names_are_checked(key: str, name: Any) -> None:
     node = many()
     with pytest.raises(TypeError, match="more than 64 bits"):
         run(node, lambda n, words: n.data[key][name].update(balance=10**30), str(name))
     assert node.data == many().data
 
 
-def test_and_what_is_new_in_it() -> None:
+def test_new_entries_of_a_large_collection_are_checked() -> None:
     node = many()
     for do in (
         lambda n, words: n.data["all"].update(new={"at": DAY}),
@@ -281,7 +281,7 @@ def test_and_what_is_new_in_it() -> None:
     assert node.data == many().data
 
 
-def test_an_old_entry_never_goes() -> None:
+def test_a_rollback_never_removes_an_old_entry() -> None:
     """This holds whatever the handler did to the order, or to the rest of a large dict."""
 
     def do(node: Node, words: list[Any]) -> None:
@@ -315,7 +315,7 @@ def test_a_handler_that_takes_a_value_out_may_change_it_as_it_likes() -> None:
     assert run(account(), take)["at"] == DAY
 
 
-def test_in_a_tuple_too() -> None:
+def test_a_list_inside_a_tuple_is_checked() -> None:
     node = Node()
     for value in (([1], "a"), tuple([n] for n in range(100))):
         run(node, put, "t", value)
@@ -379,7 +379,7 @@ def every(value: Any) -> list[Any]:
 
 
 @pytest.mark.parametrize("name", SHARING)
-def test_a_list_or_dict_has_one_place(name: str) -> None:
+def test_a_list_or_dict_is_never_shared_between_two_places(name: str) -> None:
     node = Node()
     node.data["old"] = {"a": [1, 2]}
     run(node, SHARING[name])
@@ -388,7 +388,7 @@ def test_a_list_or_dict_has_one_place(name: str) -> None:
     assert SHARED_ROW not in [one for one in found if one is SHARED_ROW]
 
 
-def test_nor_has_it_two_where_the_handler_raises() -> None:
+def test_a_list_or_dict_is_not_shared_when_the_handler_raises() -> None:
     node = Node()
     node.data["old"] = {"a": [1, 2]}
 
@@ -413,7 +413,7 @@ def test_nor_has_it_two_where_the_handler_raises() -> None:
     assert caught.value.__traceback__ is not None
 
 
-def test_what_a_handler_stores_is_not_copied_without_need() -> None:
+def test_values_of_a_handler_are_not_copied_without_need() -> None:
     seen: list[int] = []
 
     def do(node: Node, words: list[Any]) -> Any:
@@ -529,7 +529,7 @@ def pushed(node: Node, words: list[Any]) -> None:
 
 
 @pytest.mark.parametrize("handler", [appended, set_again, pushed])
-def test_what_is_changed_in_place_keeps_its_deadline(handler: Callable[..., Any]) -> None:
+def test_a_value_that_is_changed_in_place_keeps_its_deadline(handler: Callable[..., Any]) -> None:
     node = Node()
     for key, value in (("k", RedisList(["a"])), ("text", "a")):
         node.store.put(key, value)

@@ -86,7 +86,7 @@ def answer(function: Any, *words: Any) -> Any:
 
 
 @pytest.mark.parametrize("seed", sample(6, range(60)))
-def test_it_does_what_a_list_does(seed: int) -> None:
+def test_a_long_list_behaves_like_a_list(seed: int) -> None:
     dice = Random(seed)
     plain: list[Any] = [str(at) for at in range(dice.choice([0, 300, 5000]))]
     ours = LongList(plain)
@@ -186,7 +186,7 @@ def test_commands_answer_as_for_a_list_of_a_program(seed: int) -> None:
     assert list(nodes[0].store.dump_items()) == list(nodes[1].store.dump_items())
 
 
-def test_a_list_that_grows_becomes_one_unseen() -> None:
+def test_a_growing_list_becomes_a_long_list_transparently() -> None:
     for push in ("rpush", "lpush"):
         node = FakeNode()
         node.store.agree(Agreement(level=2))
@@ -199,7 +199,7 @@ def test_a_list_that_grows_becomes_one_unseen() -> None:
         assert node.run("type", "k") == "list"
 
 
-def test_a_list_that_nobody_asks_for_becomes_one_or_is_packed() -> None:
+def test_an_unused_list_is_packed_or_becomes_a_long_list() -> None:
     data = Store().data
     data.pack(0)
     data["long"] = RedisList(map(str, range(5000)))

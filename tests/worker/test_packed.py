@@ -92,7 +92,7 @@ def test_a_collection_comes_back_as_it_was(value: Any) -> None:
     ],
     ids=lambda value: f"{type(value).__name__} {value!r:.20}",
 )  # fmt: skip
-def test_what_would_not_come_back_stays_as_it_is(value: Any) -> None:
+def test_a_value_that_would_not_survive_packing_stays_unpacked(value: Any) -> None:
     store = store_with(ALL)
     store.data["k"] = value
     identity = id(value)
@@ -101,7 +101,7 @@ def test_what_would_not_come_back_stays_as_it_is(value: Any) -> None:
     assert id(store.data["k"]) == identity
 
 
-def test_what_somebody_holds_is_not_packed_until_it_is_let_go() -> None:
+def test_a_value_is_not_packed_while_it_is_referenced() -> None:
     holds: list[Callable[[Any], Any]] = [
         lambda data: data["dict"],
         lambda data: data["dict"]["inner"],
@@ -144,7 +144,7 @@ def test_a_wide_text_lies_as_its_bytes_where_these_are_fewer() -> None:
     assert lying(store) == kinds, "reading changes nothing"
 
 
-def test_only_so_many_stay_and_a_crowd_goes_bit_by_bit() -> None:
+def test_unpacked_values_are_bounded_and_the_excess_is_packed_in_steps() -> None:
     store = store_with(10)
     for number in range(100):
         store.data[f"k{number}"] = {"a": str(number)}

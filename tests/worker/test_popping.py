@@ -16,7 +16,7 @@ def deep(reply: Any) -> Any:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_same_replies_as_redis(redis_client: Any, seed: int) -> None:
+def test_replies_match_those_of_redis(redis_client: Any, seed: int) -> None:
     dealer, node = Dealer(seed), FakeNode()
     redis_client.flushall()
     for turn in range(600):

@@ -84,7 +84,9 @@ def step(walk: Walk, replica: Replica, count: int) -> bool:
 
 @pytest.mark.parametrize("mixed", [False, True])
 @pytest.mark.parametrize("seed", range(30))
-def test_no_walk_misses_who_stays(seed: int, mixed: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_no_scan_misses_a_key_that_stays(
+    seed: int, mixed: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """This holds across nodes, restarts and changes, however few keys are ordered at a time."""
     dice = Random(seed)
     monkeypatch.setattr(scans, "READ_KEYS", dice.choice([5, 40, 300, 10_000]))
@@ -125,7 +127,7 @@ def test_no_walk_misses_who_stays(seed: int, mixed: bool, monkeypatch: pytest.Mo
         assert mixed or walks[at].cursor <= CURSOR_MAX
 
 
-def test_cursors_over_large_collections_of_one_key(node: FakeNode) -> None:
+def test_scans_return_all_members_of_a_large_collection(node: FakeNode) -> None:
     names = [f"m{at}" for at in range(2000)]
     node.run("sadd", "s", *names)
     node.run("hset", "h", *[word for name in names for word in (name, "v")])

@@ -387,7 +387,7 @@ def test_no_address_is_seen(node: FakeNode) -> None:
     assert node.run("eval", "return tostring({}) .. tostring(redis.call)", "0") == "tablefunction"
 
 
-def test_a_script_that_only_reads(node: FakeNode) -> None:
+def test_a_read_only_script_may_scan_but_not_write(node: FakeNode) -> None:
     node.run("set", "k", "v")
     assert node.run("eval_ro", "return redis.call('get', KEYS[1])", "1", "k") == "v"
     assert node.run("eval_ro", "return redis.call('scan', 0)[2]", "0") == ["k"]

@@ -54,7 +54,7 @@ def test_a_set_less_many_small_ones_costs_what_they_hold(large: FakeNode) -> Non
     assert Counted.looks <= 20 * MEMBERS
 
 
-def test_order_is_that_of_the_first_or_the_smallest(node: FakeNode) -> None:
+def test_results_have_the_order_of_the_first_or_the_smallest_set(node: FakeNode) -> None:
     node.run("sadd", "a", "3", "1", "2", "5")
     node.run("sadd", "b", "2", "3", "9")
     node.run("sadd", "c", "5")

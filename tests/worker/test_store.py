@@ -100,7 +100,7 @@ def test_renewing_one_deadline_for_ever_keeps_the_heap_small() -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_keys_end_in_one_order_however_their_ends_were_moved(seed: int) -> None:
+def test_keys_expire_in_one_order_however_their_deadlines_were_moved(seed: int) -> None:
     """A node that loaded a snapshot missed the changes, yet must expire keys in the same order."""
     dice = random.Random(seed)
     moved, loaded = Store(), Store()
@@ -239,7 +239,7 @@ def test_texts_are_dumped_as_freeze_says() -> None:
         list(store.dump_items())
 
 
-def test_what_has_no_form_is_refused_by_key() -> None:
+def test_a_value_that_cannot_be_encoded_is_refused_with_its_key() -> None:
     store = Store()
     store.data["bad"] = {"a": {1, 2}}
     with pytest.raises(CommandError, match=r"'bad'.*set"):
@@ -333,7 +333,7 @@ def test_hash_randomisation_decides_nothing() -> None:
 
 
 @pytest.mark.parametrize("level", [1, 2])
-def test_keys_that_end_together_go_a_few_at_a_time(
+def test_keys_that_expire_together_are_removed_a_few_at_a_time(
     monkeypatch: pytest.MonkeyPatch, level: int
 ) -> None:
     """The order must not depend on when the deadlines were set, which snapshots do not record."""

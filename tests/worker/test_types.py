@@ -90,7 +90,7 @@ def test_redis_list_does_what_a_list_does(start: list[int], todo: list[Any]) -> 
 
 
 @given(st.integers(0, 300), st.integers(0, 300), st.integers(0, 300))
-def test_ranges_of_a_redis_list(size: int, start: int, stop: int) -> None:
+def test_a_redis_list_slices_like_a_list(size: int, start: int, stop: int) -> None:
     assert RedisList(range(size))[start:stop] == list(range(size))[start:stop]
 
 
@@ -268,7 +268,7 @@ def test_replies_keep_their_shape() -> None:
     assert {"a", "b"} == Members(["b", "a"])
 
 
-def test_dice_are_those_of_splitmix64() -> None:
+def test_the_random_generator_is_splitmix64() -> None:
     """First values for seed 1234567, as published with the algorithm."""
     dice = Dice(1234567)
     assert [dice.getrandbits(64) for _ in range(3)] == [
@@ -304,7 +304,7 @@ class PlainDice(random.Random):
 
 
 @pytest.mark.parametrize("seed", [0, 1, 2**63, 2**64 - 1, 1234567])
-def test_dice_draw_what_plain_arithmetic_draws(seed: int) -> None:
+def test_the_random_generator_agrees_with_plain_arithmetic(seed: int) -> None:
     dice, plain = Dice(seed), PlainDice(seed)
     for k in (*range(200), 1000):
         assert dice.getrandbits(k) == plain.getrandbits(k)
@@ -324,7 +324,7 @@ def test_dice_draw_what_plain_arithmetic_draws(seed: int) -> None:
     assert copied.random() != dice.random()
 
 
-def test_dice_refuse_what_random_refuses() -> None:
+def test_the_random_generator_refuses_what_random_refuses() -> None:
     dice = Dice(1)
     for wrong, error in ((-1, ValueError), (1.5, TypeError), ("3", TypeError)):
         with pytest.raises(error):

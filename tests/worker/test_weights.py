@@ -37,7 +37,7 @@ def weigh_all(node: FakeNode) -> dict[str, list[int]]:
 
 
 @pytest.mark.parametrize("kind", MADE)
-def test_any_type_of_redis_may_lie_under_the_key(node: FakeNode, kind: str) -> None:
+def test_reply_size_estimates_accept_any_redis_type(node: FakeNode, kind: str) -> None:
     if MADE[kind]:
         node.run(*MADE[kind])
     said = weigh_all(node)
@@ -46,18 +46,20 @@ def test_any_type_of_redis_may_lie_under_the_key(node: FakeNode, kind: str) -> N
 
 
 @pytest.mark.parametrize("value", STORED, ids=repr)
-def test_whatever_a_handler_stored_may_lie_under_the_key(node: FakeNode, value: Any) -> None:
+def test_reply_size_estimates_accept_any_value_of_a_handler(node: FakeNode, value: Any) -> None:
     node.data["k"] = value
     assert all(weight >= 0 for weights in weigh_all(node).values() for weight in weights)
 
 
-def test_a_sorted_set_is_weighed_at_the_end_it_is_taken_from(node: FakeNode) -> None:
+def test_the_reply_size_of_a_pop_is_estimated_from_its_end_of_the_sorted_set(
+    node: FakeNode,
+) -> None:
     node.run("zadd", "k", "1", "low", "2", "between", "3", "highest")
     said = weigh_all(node)
     assert said["zpopmin"][0] == len("low") and said["zpopmax"][0] == len("highest")
 
 
-def test_new_entries_for_a_group_are_weighed_as_far_as_they_are_asked_for(node: FakeNode) -> None:
+def test_the_reply_size_of_xreadgroup_is_estimated_up_to_its_count(node: FakeNode) -> None:
     for _ in range(100):
         node.run("xadd", "k", "*", "ab", "x" * 98)
     node.run("xgroup", "create", "k", "g", "0")
@@ -68,7 +70,7 @@ def test_new_entries_for_a_group_are_weighed_as_far_as_they_are_asked_for(node: 
     assert weigh(node, [*words[:4], "COUNT", "2", *words[4:]]) == 0
 
 
-def test_weighing_a_sorted_set_does_not_walk_over_what_was_taken_before(node: FakeNode) -> None:
+def test_the_estimate_for_a_sorted_set_does_not_walk_over_deleted_members(node: FakeNode) -> None:
     """After its first items are deleted, a dict still steps over their slots in every iteration."""
     node.run("zadd", "k", *(word for n in range(50) for word in (str(n), f"member {n}")))
     node.data["k"].scores = Uniterable(node.data["k"].scores)

@@ -158,7 +158,9 @@ def test_callbacks_share_the_table_and_stay_off_the_wire() -> None:
     [("r", False, False), ("we", True, False), ("e", True, False), ("w", True, False),
      ("a", False, True), ("", False, False)],
 )  # fmt: skip
-def test_flags(flags: str, logged: bool, local: bool) -> None:
+def test_flags_decide_whether_a_handler_is_logged_or_local(
+    flags: str, logged: bool, local: bool
+) -> None:
     row = spec_of("x", [one, flags, 1, 2])
     assert (row.logged, row.local) == (logged, local)
 
@@ -167,7 +169,9 @@ def test_flags(flags: str, logged: bool, local: bool) -> None:
     ("low", "high", "fitting", "arity"),
     [(1, 1, {1}, 2), (0, 0, set(range(5)), -1), (2, -1, {2, 3, 4}, -3), (1, 3, {1, 2, 3}, -2)],
 )
-def test_limits(low: int, high: int, fitting: set[int], arity: int) -> None:
+def test_argument_limits_decide_the_arity(
+    low: int, high: int, fitting: set[int], arity: int
+) -> None:
     row = spec_of("x", [one, "r", low, high])
     assert {count for count in range(5) if row.fits(count)} == fitting
     assert row.arity == arity

@@ -30,7 +30,7 @@ def test_a_large_set_is_not_added_up_again_and_again(
     assert node.run("zintercard", "100", *["z"] * 100) == 5
 
 
-def test_a_stored_result_replaces_what_was_there_with_its_end(node: FakeNode) -> None:
+def test_a_stored_result_replaces_the_old_value_and_its_deadline(node: FakeNode) -> None:
     node.run("sadd", "s", "b", "a")
     node.run("set", "out", "text", "EX", "100")
     assert node.run("zunionstore", "out", "1", "s") == 2
