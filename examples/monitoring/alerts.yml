@@ -10,14 +10,15 @@ groups:
           summary: "{{ $labels.job }} has no leader"
           description: No node reaches a majority, so the cluster answers neither reads nor writes. Start the missing nodes, or see `pyraft-fast recover`.
 
-      # The rule above needs a node that answers. With service discovery, dead nodes have no `up`.
+      # The rule above needs a node that answers. With service discovery, dead nodes have no `up`,
+      # so this one fires for up to a day after a job has lost all its targets.
       - alert: PyraftAllNodesDown
         expr: max by (job) (up{job=~"pyraft.*"}) == 0 or (max by (job) (max_over_time(up{job=~"pyraft.*"}[1d])) unless max by (job) (up))
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "no node of {{ $labels.job }} answers"
-          description: All nodes are dead, or Prometheus cannot reach them. Their logs and dmesg say why they ended.
+          description: All nodes are dead, or Prometheus cannot reach them. Their logs and dmesg say why they ended. A common cause is a memory limit that all have reached.
 
       - alert: PyraftGroupDown
         expr: max by (job, group) (pyraft_group_up) == 0 unless max by (job, group) (pyraft_group_slots) == 0
@@ -33,6 +34,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
+          description: Check the process, and the login that Prometheus uses.
 
       - alert: PyraftNodeWithoutMajority
         expr: pyraft_leader_known == 0
@@ -48,6 +50,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} does not survive the loss of another node"
+          description: Bring the missing node back, or replace it.
 
       - alert: PyraftMemberLags
         expr: pyraft_member_lag_entries > 10000
@@ -55,12 +58,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "node {{ $labels.member }} is {{ $value }} entries behind"
+          description: Check its disk and network.
 
       - alert: PyraftDataDiffer
         expr: max_over_time(pyraft_differing_nodes[15m]) > 0 # a node that differs soon exits
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} knows of nodes with other data"
+          description: A command is not deterministic. The log of the node that stopped names it. Fix it before you start that node with an empty folder.
 
       - alert: PyraftClockWrong
         expr: abs(pyraft_clock_offset_seconds) > 1
@@ -68,6 +73,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the clock of {{ $labels.instance }} is off by {{ $value }} s"
+          description: Fix time synchronisation on that machine.
 
       - alert: PyraftDiskSlow
         expr: histogram_quantile(0.99, rate(pyraft_log_sync_seconds_bucket[5m])) > 0.1
@@ -75,6 +81,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} to sync"
+          description: Move other load off that disk.
 
       - alert: PyraftDiskFull
         expr: pyraft_disk_free_bytes < 0.1 * pyraft_disk_bytes or pyraft_disk_free_bytes < 1.5 * pyraft_snapshot_bytes
@@ -82,13 +89,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left"
-          description: The next snapshot may find no room, and then the node stops.
+          description: The next snapshot may find no room, and then the node stops. Free some space, but never delete the node's own files.
 
       - alert: PyraftSnapshotsFail
         expr: increase(pyraft_snapshot_failures_total[30m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot write snapshots; its log says why"
+          description: The log cannot be shortened meanwhile. Check disk space and memory.
 
       - alert: PyraftClientsFull
         expr: pyraft_clients > 0.9 * pyraft_clients_max
@@ -96,6 +104,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is about to refuse clients"
+          description: Look for a leak in CLIENT LIST, or raise maxclients and the limit of open files.
 
       - alert: PyraftNodeBusy
         expr: pyraft_facts_age_seconds > 5
@@ -110,7 +119,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is still catching up with the log"
-          description: Do not stop another node yet. /readyz shows the progress.
+          description: Do not stop another node yet. /readyz shows the progress; if there is none, read the node's log. A lower --log-max shortens the next replay.
 
       - alert: PyraftMemoryNearlyFull
         expr: pyraft_memory_used_bytes / (pyraft_memory_limit_bytes > 0) > 0.9 + 0.1 * pyraft_memory_evicts
@@ -125,12 +134,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the {{ $labels.credential }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: Replace the files of the certificate, or of its issuer. The node reloads them by itself.
 
       - alert: PyraftCertificateExpiring
         expr: pyraft_certificate_expiry_time_seconds - time() < 2 * 86400
         labels: {severity: critical}
         annotations:
           summary: "the {{ $labels.credential }} of {{ $labels.instance }} expires within two days, or has expired"
+          description: Replace the files of the certificate, or of its issuer. The node reloads them by itself.
 
       - alert: PyraftCredentialReloadFailed
         expr: pyraft_credential_reload_failed == 1

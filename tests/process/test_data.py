@@ -57,14 +57,13 @@ def words_of(block: str) -> list[str]:
 def test_the_commands_on_the_page_work_as_typed(
     tmp_path: Path, source: redis.Redis, node: Node
 ) -> None:
-    """Runs the page's blocks in order: a move, a backup, and restores to one node and to three."""
+    """Runs the page's blocks in order: a move, a backup, the drill and a restore to three nodes."""
     places = {str(port): str(free_port()) for port in (5020, 5030, 5910)}
-    places |= {"5010": str(node.port), "6379": str(port_of(source)), "/var/backups": str(tmp_path)}
+    places |= {"5010": str(node.port), "6379": str(port_of(source))}
     here = tmp_path / "here"
-    for folder in ("here", "bin", "pyraft-fast"):
+    for folder in ("here", "bin"):
         (tmp_path / folder).mkdir()
     program = tmp_path / "bin" / "pyraft-fast"
-    places["/opt/pyraft-fast/bin"] = str(program.parent)
     program.write_text(f'#!/bin/sh\nexec {sys.executable} -m pyraft_fast "$@"\n')
     program.chmod(0o755)
     path = f"{program.parent}:{os.environ['PATH']}"
@@ -85,8 +84,6 @@ def test_the_commands_on_the_page_work_as_typed(
             end_all(running)
             once = "\n".join(line for line in block.splitlines() if line not in serving)
             options: Any = {"cwd": here, "env": {**ENVIRONMENT, "PATH": path}}
-            if block.startswith("#!"):  # cron runs this one
-                options["env"]["PATH"] = "/usr/bin:/bin"
             if "--follow" in once:
                 follow(once.split()[1:], node, source)
             else:
@@ -103,7 +100,6 @@ def test_the_commands_on_the_page_work_as_typed(
                     eventually(lambda at=client: everything(at) == expected, what=line)
             if not serving:
                 assert everything(node.client()) == expected, block
-        assert len(list((tmp_path / "pyraft-fast").glob("20*-*.backup"))) == 1
         assert len(serving) == 3, "the last block starts three nodes"
     finally:
         end_all(running)

@@ -31,11 +31,11 @@ from tests.process.http_client import ask
 
 
 @pytest.mark.smoke
-def test_the_examples_of_the_readme_do_what_it_shows(tmp_path: Path) -> None:
+def test_the_first_examples_of_the_manual_do_what_it_shows(tmp_path: Path) -> None:
     readme = (ROOT / "README.md").read_text()
     blocks = re.findall(r"```python\n(.*?)```", readme, re.DOTALL)
     machine = next(block for block in blocks if "class Orders" in block)
-    handler = next(block for block in blocks if "def do_cas" in block)
+    handler = re.search(r"(?s)```python\n(.*?)```", (ROOT / "docs/handlers.md").read_text())[1]
     program = machine.partition("if __name__")[0] + handler.replace(
         "node()", "node(machines=[Orders])"
     )

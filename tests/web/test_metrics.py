@@ -116,8 +116,7 @@ def test_alerts_parse_and_use_what_is_exported() -> None:
     assert len(set(names)) == len(names) > 5
     for rule in group["rules"]:
         assert rule["labels"]["severity"] in ("warning", "critical")
-        assert rule["annotations"]["summary"]
-        assert f"`{rule['alert']}`" in (ROOT / "docs" / "troubleshooting.md").read_text()
+        assert rule["annotations"]["summary"] and rule["annotations"]["description"]
         used = set(WORDS.findall(rule["expr"]))
         assert used and used <= series(), rule["alert"]
     promtool = shutil.which("promtool")
