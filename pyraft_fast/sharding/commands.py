@@ -44,7 +44,7 @@ VIEWS: Final[dict[str, Callable[[View], Any]]] = {
 
 
 @COMMANDS.connection(
-    "RAFT.LINK <HELLO|PROVE|CALL> argument ...", "0.2.0", "Carries the calls between groups.",
+    "RAFT.LINK <HELLO|PROVE|CALL> argument ...", "0.3.0", "Carries the calls between groups.",
     before_auth=True, acl="connection", before_joining=True,
 )  # fmt: skip
 def link(connection: Any, words: Words) -> Any:

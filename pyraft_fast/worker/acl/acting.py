@@ -72,7 +72,7 @@ def _run(context: Context, words: Words, carrier: str) -> Any:
 
 
 @COMMANDS.write(
-    "RAFT.AS user command script numkeys [key ...] [arg ...]", "0.1.0",
+    "RAFT.AS user command script numkeys [key ...] [arg ...]", "0.2.0",
     "Runs a script with the permissions of a user.", level=2, grows=of_carried(CARRIED),
     access="RW", acl=ADMIN, runs_script=True,
 )  # fmt: skip
@@ -81,7 +81,7 @@ def do_as(context: Context, words: Words) -> Any:
 
 
 @COMMANDS.read(
-    "RAFT.AS_RO user command script numkeys [key ...] [arg ...]", "0.1.0",
+    "RAFT.AS_RO user command script numkeys [key ...] [arg ...]", "0.2.0",
     "Runs a script that only reads with the permissions of a user.", acl=ADMIN, runs_script=True,
 )  # fmt: skip
 def do_as_ro(context: Context, words: Words) -> Any:

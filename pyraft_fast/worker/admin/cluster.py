@@ -205,7 +205,7 @@ def do_cluster(node: Node, words: Words) -> Any:
     "ASKING", "3.0.0", "Accepted in a cluster of several groups.", fast=True, acl="connection"
 )
 @COMMANDS.local(
-    "RAFT.GROUPS", "0.2.0", "Lists the groups with their nodes and slots.", acl="connection"
+    "RAFT.GROUPS", "0.3.0", "Lists the groups with their nodes and slots.", acl="connection"
 )
 def do_without_groups(node: Node, words: Words) -> None:
     raise CommandError("This instance has cluster support disabled")

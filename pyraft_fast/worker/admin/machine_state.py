@@ -43,7 +43,7 @@ def summaries(node: object) -> list[dict[str, Any]]:
 
 
 @COMMANDS.read(
-    "RAFT.STATE key [field] [FROM offset|ITEM name]", "0.1.0",
+    "RAFT.STATE key [field] [FROM offset|ITEM name]", "0.4.0",
     "Shows the state of a typed machine as JSON.", most=4, pages=True, acl=ADMIN, has_slot=False,
 )  # fmt: skip
 def do_state(node: Node, words: Words) -> str:

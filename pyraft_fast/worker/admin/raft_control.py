@@ -123,7 +123,7 @@ def do_bgrewriteaof(node: Node, words: Words) -> Status:
 
 
 @COMMANDS.write(
-    "RAFT.UPGRADE", "0.1.0", "Switches an upgraded cluster to the rules of this release.",
+    "RAFT.UPGRADE", "0.3.0", "Switches an upgraded cluster to the rules of this release.",
     group="cluster", level=3, grows=False, acl=ADMIN, level_for=lambda words: LEVEL,
 )  # fmt: skip
 def do_upgrade(node: Node, words: Words) -> int:
@@ -133,7 +133,7 @@ def do_upgrade(node: Node, words: Words) -> int:
 
 
 @COMMANDS.local(
-    "RAFT.VERSIONS", "0.1.0", "The versions that the cluster and its nodes have.", group="cluster",
+    "RAFT.VERSIONS", "0.3.0", "The versions that the cluster and its nodes have.", group="cluster",
     acl=ADMIN,
 )  # fmt: skip
 def do_versions(node: Node, words: Words) -> Any:
@@ -141,7 +141,7 @@ def do_versions(node: Node, words: Words) -> Any:
 
 
 @COMMANDS.local(
-    "RAFT.BACKUP [name offset]", "0.1.0", "Starts a backup, or returns a piece of one.", most=2,
+    "RAFT.BACKUP [name offset]", "0.2.0", "Starts a backup, or returns a piece of one.", most=2,
     group="cluster", acl=ADMIN, has_any_key=True, complexity=ALL_KEYS,
 )  # fmt: skip
 def do_backup(node: Node, words: Words) -> Any:

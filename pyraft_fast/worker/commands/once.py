@@ -255,7 +255,7 @@ def _check_level(context: Context) -> None:
 
 
 @COMMANDS.write(
-    "RAFT.ONCE session number until command [argument ...]", "0.1.0",
+    "RAFT.ONCE session number until command [argument ...]", "0.2.0",
     "Runs a write once, however often it comes.", level=LEVEL, grows=False, fast=True,
     acl="connection", complexity=INDIRECT,
 )  # fmt: skip
@@ -266,7 +266,7 @@ def do_once(context: Context, words: Words) -> Any:
 
 
 @COMMANDS.write(
-    "RAFT.END until session ...", "0.1.0", "Ends sessions of RAFT.ONCE.", level=LEVEL, grows=False,
+    "RAFT.END until session ...", "0.2.0", "Ends sessions of RAFT.ONCE.", level=LEVEL, grows=False,
     fast=True, acl="connection",
 )  # fmt: skip
 def do_end(context: Context, words: Words) -> Status:
@@ -276,7 +276,7 @@ def do_end(context: Context, words: Words) -> Status:
 
 
 @COMMANDS.read(
-    "RAFT.CLOCK", "0.1.0", "The clock by which RAFT.ONCE judges what comes too late.", fast=True,
+    "RAFT.CLOCK", "0.2.0", "The clock by which RAFT.ONCE judges what comes too late.", fast=True,
     acl="connection",
 )  # fmt: skip
 def do_clock(context: Context, words: Words) -> int:
