@@ -313,7 +313,7 @@ class RaftNode(Embedded):
         except RaftException as error:
             if strict:
                 raise
-            # In release 02851c3 (level 1), returned errors were truthy. Handlers must see the same
+            # In release 0.1 (level 1), returned errors were truthy. Handlers must see the same
             # while such nodes may be members.
             return own(error, is_value=not self.engine.in_loop() or self.store.level > 1)
 

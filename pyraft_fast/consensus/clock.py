@@ -4,7 +4,7 @@ The estimate starts from the latest time seen in the log or in messages, and adv
 machine's steady clock. A jump of the wall clock therefore has no effect. The offset from the wall
 clock is reported to the serving process, which compares the clocks of all members.
 
-At level 1 the leader stamps entries with its wall clock, as release 02851c3 does (`follows_wall`).
+At level 1 the leader stamps entries with its wall clock, as release 0.1 does (`follows_wall`).
 
 To know how long it was down, a node keeps the offset between cluster time and the steady clock in a
 small file. That offset is valid until the machine reboots.

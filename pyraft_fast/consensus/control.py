@@ -37,7 +37,7 @@ FORWARD_SECONDS_MAX: Final = 2.0
 READY_SECONDS_MAX: Final = 1.0  # the part of a transfer's time that may go to an unready target
 READY_POLL_SECONDS: Final = 0.05
 TRANSFER_SECONDS_MAX: Final = 1.8
-# Requests to join. OBSERVE is separate so that release 02851c3, which does not know it, cannot make
+# Requests to join. OBSERVE is separate so that release 0.1, which does not know it, cannot make
 # an observer a voter by mistake.
 JOIN: Final = "JOIN"
 OBSERVE: Final = "OBSERVE"
@@ -54,7 +54,7 @@ class Leading(Protocol):
     def is_leader(self) -> bool: ...
     @property
     def is_agreed(self) -> bool:
-        """Whether the log has entries that release 02851c3 cannot apply."""
+        """Whether the log has entries that release 0.1 cannot apply."""
         ...
 
     @property

@@ -30,7 +30,7 @@ class FrameType(IntEnum):
     REQUEST = 10
     RESPONSE = 11
     DIGESTS = 12
-    SNAPSHOT_WANTED = 13  # never sent to release 02851c3, which does not know it
+    SNAPSHOT_WANTED = 13  # never sent to release 0.1, which does not know it
     PROVE = 14  # these three are used only for authentication; see `door`
     CHALLENGE = 15
     PROOF = 16

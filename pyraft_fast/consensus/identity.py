@@ -44,7 +44,7 @@ class Identity(NamedTuple):
 class Life(NamedTuple):
     """One run of a node: its start number, the previous one, and its last log index.
 
-    Start numbers increase and are never reused. Release 02851c3 sends none of this (`start` is 0).
+    Start numbers increase and are never reused. Release 0.1 sends none of this (`start` is 0).
     `last` is ENDLESS in sync modes that may lose acknowledged entries, which disables that check.
     """
 

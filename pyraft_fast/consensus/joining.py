@@ -55,7 +55,7 @@ class Answer(NamedTuple):
     - `names`: the listed host names under which it has found other nodes.
     - `observes`: it will not be a voter.
 
-    Release 02851c3 does not send the last three.
+    Release 0.1 does not send the last three.
     """
 
     nid: str

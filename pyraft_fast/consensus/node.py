@@ -536,7 +536,7 @@ class Node:
 
     @property
     def is_agreed(self) -> bool:
-        """Whether the log has entries that release 02851c3 cannot apply."""
+        """Whether the log has entries that release 0.1 cannot apply."""
         return self._driver is not None and not self._driver.clock.follows_wall
 
     @property

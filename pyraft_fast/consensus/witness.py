@@ -34,7 +34,7 @@ from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.work import Role
 
 EPOCH_SECONDS: Final = 1_577_836_800  # 1 January 2020
-START_MAX: Final = 2**39  # caps a clock that is far ahead; release 02851c3 needs < 2**40
+START_MAX: Final = 2**39  # caps a clock that is far ahead; release 0.1 needs < 2**40
 GONE_SECONDS: Final = 1.0  # a process that is silent this long may have exited
 WAY_OUT: Final = (
     "That happens when files are put back from an older copy, or a virtual machine is reset. "

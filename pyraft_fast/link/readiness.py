@@ -1,7 +1,7 @@
 """The note in which a serving process tells the other nodes whether it is ready.
 
 It travels like the notes about digests, but the receiving consensus process keeps it. Release
-147e794 passes it on to its serving process, which ignores notes of an unknown version.
+0.2 passes it on to its serving process, which ignores notes of an unknown version.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ stored. Words and answers are plain data: a Redis client writes `3`, `2026-01-31
 for a value that has parts.
 
 msgspec converts wherever it is exact, and `codecs` does the rest. Below agreement level 3 the log
-must have the same effect as in release 147e794, which uses msgspec alone: `is_exact` is false then.
+must have the same effect as in release 0.2, which uses msgspec alone: `is_exact` is false then.
 """
 
 from __future__ import annotations

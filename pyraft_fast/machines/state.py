@@ -54,7 +54,7 @@ class Work:
         self.command = ""
         self.is_open = False
         self.is_write = False
-        self.is_exact = True  # false below level 3, where commands act as in release 147e794
+        self.is_exact = True  # false below level 3, where commands act as in release 0.2
         self.is_complete = False  # the cluster has reached COMPLETE_LEVEL
         # These remove what a command has left in a machine outside its state; see `attributes`.
         self.resets: dict[Any, Callable[[], Any]] = {}

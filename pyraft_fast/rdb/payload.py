@@ -24,7 +24,7 @@ KEY_METADATA: Final = 0xF3
 FUNCTION: Final = 0xF5
 VERSION: Final = 10  # the version that we write: Redis 7.0
 VERSIONS: Final = frozenset({*range(1, 16), 80})  # the versions that we read; 80 is Valkey 9
-# Nodes of release 147e794 reject these versions, and every type above OLDER_TYPE_MAX.
+# Nodes of release 0.2 reject these versions, and every type above OLDER_TYPE_MAX.
 NEWER_VERSIONS: Final = (14, 15)
 OLDER_TYPE_MAX: Final = 25
 WRONG_FOOTER: Final = "DUMP payload version or checksum are wrong"
@@ -104,12 +104,12 @@ def version_of(data: bytes) -> int:
 
 
 def is_newer(data: bytes) -> bool:
-    """Whether a value uses a version or type that release 147e794 cannot read."""
+    """Whether a value uses a version or type that release 0.2 cannot read."""
     return version_of(data) in NEWER_VERSIONS or (bool(data) and data[0] > OLDER_TYPE_MAX)
 
 
 def refuse_newer(data: bytes) -> None:
-    """Raise the error that release 147e794 raises, if it cannot read this value."""
+    """Raise the error that release 0.2 raises, if it cannot read this value."""
     if version_of(data) in NEWER_VERSIONS:
         raise CommandError(WRONG_FOOTER)
     if is_newer(data):

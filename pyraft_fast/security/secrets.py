@@ -53,7 +53,7 @@ def read_secret(text: str | None, file: str | None) -> Secret:
         )
     if len(found) > LINES_MAX:
         raise ConfigError(f"{where} has more than {LINES_MAX} lines")
-    # Release 147e794 takes a byte order mark as part of the secret, and may still run on a peer.
+    # Release 0.2 takes a byte order mark as part of the secret, and may still run on a peer.
     marked = [_encode(lines[0])] if lines[0].startswith(BOM) else []
     return Secret(found + marked, found[:1] + marked)
 

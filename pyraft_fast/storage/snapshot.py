@@ -54,7 +54,7 @@ from pyraft_fast.storage.parts import Joiner
 
 MAGIC = "pyraft-fast snapshot"
 VERSION = 1
-VERSION_AGREED = 2  # includes an agreement, which release 02851c3 cannot read
+VERSION_AGREED = 2  # includes an agreement, which release 0.1 cannot read
 
 _SYNC_BYTES = 1 << 20
 

@@ -1,4 +1,4 @@
-"""A program for release 147e794 that uses everything which level 3 stores differently."""
+"""A program for release 0.2 that uses everything which level 3 stores differently."""
 
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone

@@ -187,7 +187,7 @@ def test_an_error_of_a_request_is_false(make: Maker) -> None:
     for level in (2, 1):
         node.store.level = level
         asked.append(node.request("look"))
-    assert asked == [False, True], "a handler does as those of 02851c3 while there may be some"
+    assert asked == [False, True], "handlers act as in release 0.1 until the level rises"
     assert not node.add_node("2", "nonsense")
 
 

@@ -42,7 +42,7 @@ class LocalClient:
 
 
 class LocalTarget(Target):
-    """At level 2, since imports must also work for clusters of release 147e794."""
+    """At level 2, since imports must also work for clusters of release 0.2."""
 
     def __init__(self) -> None:
         super().__init__("", {})

@@ -1,4 +1,4 @@
-"""Cursors as release 02851c3 issues and accepts them, which is what mixed clusters use."""
+"""Cursors as release 0.1 issues and accepts them, which is what mixed clusters use."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ def walk(node: FakeNode, *words: str) -> list[Any]:
 
 
 class Replica:
-    """One of several nodes with the same data. With `is_released`, it runs release 02851c3."""
+    """One of several nodes with the same data. With `is_released`, it runs release 0.1."""
 
     def __init__(self, level: int, is_released: bool = False) -> None:
         self.store = Store()

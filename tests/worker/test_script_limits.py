@@ -91,7 +91,7 @@ def test_a_script_that_starts_over_for_memory_pays_the_same(node: FakeNode, monk
     assert rounds(node, body) == wanted > 20
 
 
-def test_level_2_counts_steps_as_release_147e794_does(node: FakeNode) -> None:
+def test_level_2_counts_steps_as_release_0_2_does(node: FakeNode) -> None:
     node.store.level = 2
     body = "redis.pcall('get', 'list') "
     body += "cjson.decode(cjson.encode({1.5, {a = redis.error_reply('A b')}}))"

@@ -377,7 +377,7 @@ class Lineage:
     def stamp(self, release: Release) -> bool:
         """Note the version among the fields of a machine that has no catalog entry.
 
-        Below agreement level 3 this also runs `migrate` as part of the command, as release 147e794
+        Below agreement level 3 this also runs `migrate` as part of the command, as release 0.2
         does. Returns whether anything changed.
         """
         machine = release.machine

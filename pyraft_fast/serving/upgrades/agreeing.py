@@ -20,7 +20,7 @@ from pyraft_fast.serving.replica.fill import Fill
 from pyraft_fast.worker.data.agreement import MACHINES_LEVEL, Lacking, Meaning, read_value
 from pyraft_fast.worker.upgrading import Note, Offer
 
-# These notes share a channel with those of `digests`. Release 02851c3 ignores version 2.
+# These notes share a channel with those of `digests`. Release 0.1 ignores version 2.
 PROGRAM_NOTE: Final = 3
 NOTE_VERSION: Final = 2
 

@@ -3,7 +3,7 @@
 Different releases apply the same log, during a rolling upgrade and after a restart. So the log has
 agreement entries, which define the commands that follow them:
 
-    level      what our own commands do to the data: 1 is release 02851c3, 2 is release 147e794.
+    level      what our own commands do to the data: level N came with release 0.N.
                A write command's spec names the level that introduced it
     commands   for each of the program's write commands, the version in force or who lacks it
     shift_ms   how far the wall clock is ahead of the log's clock; see `serving.replica.clocks`
@@ -28,7 +28,7 @@ LEVEL: Final = 4  # the highest level that this release supports
 # Entries that change the agreement carry this worker offset. Clients cannot send them: port + 1 is
 # reserved for traffic between nodes, so no worker has this offset.
 SYSTEM_OFFSET: Final = 1
-# The name doubles as advice. Release 02851c3 logs "no handler 'this needs a newer release: agree'".
+# The name doubles as advice. Release 0.1 logs "no handler 'this needs a newer release: agree'".
 AGREE: Final = "this needs a newer release: agree"
 MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine
 MACHINES_LEVEL: Final = 3  # the first level with that store, and with pinned names

@@ -34,7 +34,7 @@ CONTAINERS: Final = frozenset({*SEQUENCES, dict, ExpiringHash, TreeNode})
 def writing(function: Callable[..., Any], store: Any) -> Callable[..., Any]:
     """Wrap a program's write handler with these checks.
 
-    At level 1 the handler runs unwrapped, to match nodes of release 02851c3.
+    At level 1 the handler runs unwrapped, to match nodes of release 0.1.
     """
     return function if store.level < 2 else _digest.Writing(function, store, KEEPER).call
 

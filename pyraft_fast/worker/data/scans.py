@@ -10,7 +10,7 @@ hashes as they are found. Its cursor identifies this build and counts the elemen
 node does not recognize it and starts the scan over. A scan that arrives with a hash as its cursor
 gets empty pages until the index is complete.
 
-At level 1 some nodes may run release 02851c3. They use the same order, but the upper bits of their
+At level 1 some nodes may run release 0.1. They use the same order, but the upper bits of their
 cursors hold the version of the data when the scan began. All nodes then use that format.
 """
 
@@ -30,7 +30,7 @@ DEFAULT_PAGES: Final = 100  # with the default count, pages grow once a scan nee
 DEFAULT_PAGE_MAX: Final = 250
 ORDERS_MAX: Final = 1024
 HASHES: Final = 1 << 32
-VERSIONS: Final = 1 << 31  # data versions that fit into a cursor of release 02851c3
+VERSIONS: Final = 1 << 31  # data versions that fit into a cursor of release 0.1
 
 _KEYSPACE: Final = object()  # the key under which the keyspace's own index is kept
 
@@ -141,7 +141,7 @@ class Scans:
     def _go_on_mixed(
         self, order: HashOrder, source: dict[Any, Any], is_read: bool, cursor: int, count: int
     ) -> tuple[int, Sequence[Any]] | None:
-        """Like `_go_on`, with the cursor format of release 02851c3."""
+        """Like `_go_on`, with the cursor format of release 0.1."""
         version, start = divmod(cursor, HASHES)
         version = version or self._store.version % VERSIONS or 1
         page = order.page(source, start, count) if is_read else (start, ())

@@ -373,7 +373,7 @@ class Store:
         """The value at a key, expired or not, for a command that may change it in place.
 
         Watches on the key are notified. Digests include the access only from level 2 on, because at
-        level 1 they must match those of release 02851c3.
+        level 1 they must match those of release 0.1.
         """
         if self.has_expiring_fields:
             self._drop_if_over(key)
