@@ -15,6 +15,7 @@ from tests import ROOT
 from tests.sources import PACKAGE, PYTHON, imports, nodes_of
 
 GROUND = {"errors", "limits", "version", "address", "passwords", "read_level", "settings"}
+GROUND |= {"serialization"}
 CODECS = {path.stem for path in (ROOT / "ext").glob("*.pyx")}
 
 # package -> the other packages and modules of ours that it may import
@@ -31,10 +32,11 @@ LAW: dict[str, set[str]] = {
     "flags": {"settings"},
     "configuration": GROUND | {"storage", "worker"},
     "compiled": set(),
+    "serialization": {"errors", "limits"},
     "security": {"errors", "limits", "passwords", "settings"},
-    "core": {"errors", "limits", "compiled", "_entry", "_quorum", "_wire"},
-    "storage": {"errors", "limits", "_entry", "core"},
-    "link": {"errors", "limits", "storage", "_ring", "_slot", "_system", "_entry"},
+    "core": {"errors", "limits", "compiled", "serialization", "_entry", "_quorum", "_wire"},
+    "storage": {"errors", "limits", "serialization", "_entry", "core"},
+    "link": {"errors", "limits", "serialization", "storage", "_ring", "_slot", "_system", "_entry"},
     "consensus": GROUND
     | {"compiled", "core", "storage", "link", "security"}
     | {"_entry", "_pen", "_quorum", "_ring", "_system", "_wire"},

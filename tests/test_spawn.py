@@ -159,7 +159,8 @@ def test_the_current_folder_shadows_nothing(
 
 def test_the_child_loads_the_codecs_and_no_users_side(listener: socket.socket, lock: int) -> None:
     rooms = {name.split(".")[1] for name in report_of(listener, lock)["modules"] if "." in name}
-    assert rooms <= {"_entry", "_ring", "_slot", "_system", "errors", "limits", "link"}
+    codecs = {"_entry", "_ring", "_slot", "serialization"}
+    assert rooms <= codecs | {"_system", "errors", "limits", "link"}
 
 
 def test_a_package_imported_from_a_copied_tree_is_the_childs_too(tmp_path: Path) -> None:
@@ -173,7 +174,7 @@ def test_a_package_imported_from_a_copied_tree_is_the_childs_too(tmp_path: Path)
     bad_modules(tree)
     program = elsewhere / "program.py"
     program.write_text(
-        "import json, random, runpy, selectors, socket, subprocess, sys\n"
+        "import json, msgpack, random, runpy, selectors, socket, subprocess, sys\n"
         f"sys.path.insert(0, {str(tree)!r})\n"
         "from pyraft_fast.link import pipe, spawn\n"
         f"sys.path.append({str(ROOT)!r})\n"
@@ -190,6 +191,22 @@ def test_a_package_imported_from_a_copied_tree_is_the_childs_too(tmp_path: Path)
         cwd=elsewhere, stdout=subprocess.PIPE, check=True, text=True,
     )  # fmt: skip
     check_imports(json.loads(done.stdout), tree / "pyraft_fast")
+
+
+def test_the_child_finds_dependencies_that_are_installed_beside_the_program(tmp_path: Path) -> None:
+    """As after `pip install --target vendor`, in a Python without site-packages."""
+    (tmp_path / "vendor").symlink_to(sysconfig.get_path("platlib"))
+    code = (
+        f"import socket, sys; sys.path[:0] = [{str(ROOT)!r}, 'vendor']\n"
+        "from pyraft_fast.link import pipe, spawn\n"
+        "from tests.ring_player import receive, send\n"
+        "server = socket.create_server(('127.0.0.1', 0))\n"
+        f"child = spawn.start_child(server.fileno(), server.fileno(), module={MODULE!r})\n"
+        "send(child.pipe, pipe.Start({'part': 'report'}))\n"
+        "assert receive(child.pipe).value['pid'] == child.pid\n"
+        "child.close()\n"
+    )
+    subprocess.run([sys.executable, "-I", "-S", "-c", code], cwd=tmp_path, check=True)
 
 
 def flags_of(*flags: str) -> list[str]:

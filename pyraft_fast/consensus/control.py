@@ -16,8 +16,7 @@ from typing import Final, Protocol
 from pyraft_fast.address import check_nid, parse_address
 from pyraft_fast.consensus.dialing import Unanswered, Unreachable, ask_any
 from pyraft_fast.consensus.door import Door
-from pyraft_fast.consensus.frames import Fields
-from pyraft_fast.consensus.identity import INCARNATION_MAX
+from pyraft_fast.consensus.frames import ChangeArgs, ControlArgs, JoinArgs, TransferArgs
 from pyraft_fast.consensus.joining import PROBE_SECONDS_MAX, ask_leader, read_answer
 from pyraft_fast.consensus.witness import twice
 from pyraft_fast.core.membership import OBSERVER, Member, Membership
@@ -31,6 +30,7 @@ from pyraft_fast.errors import (
     Uncertain,
 )
 from pyraft_fast.link.pipe import OPS
+from pyraft_fast.serialization import convert
 
 COMMIT_SECONDS_MAX: Final = 1.8
 FORWARD_SECONDS_MAX: Final = 2.0
@@ -88,8 +88,8 @@ class Control:
 
     async def from_peer(self, op: str, args: dict[str, object]) -> dict[str, object]:
         """Answer JOIN, OBSERVE, CHANGE or TRANSFER of another node. Raises RaftException."""
-        fields = Fields({"agrees": False, **args}, f"a {op} request")
-        if fields.number("cluster") != self._member.cluster:
+        what = f"a {op} request"
+        if convert(args, ControlArgs, what).cluster != self._member.cluster:
             raise MembershipError(
                 f"node {self._member.nid} belongs to a different cluster "
                 f"({self._member.cluster:016x})"
@@ -98,13 +98,13 @@ class Control:
             return {"redirect": self._member.leader_addr}
         if op in (JOIN, OBSERVE):
             try:
-                return await self._join(fields, op == OBSERVE)
+                return await self._join(convert(args, JoinArgs, what), op == OBSERVE)
             except Uncertain as error:  # a joining node can safely retry
                 raise TryAgain(str(error)) from error
         if op == "CHANGE":
-            return await self._change(fields)
+            return await self._change(convert(args, ChangeArgs, what))
         if op == "TRANSFER":
-            return await self._transfer(fields.text("nid", 512))
+            return await self._transfer(convert(args, TransferArgs, what).nid)
         raise ProtocolError(f"unknown request {op!r:.40}")
 
     async def change(self, op: str, nid: str, addr: str) -> None:
@@ -137,11 +137,10 @@ class Control:
         except (Unreachable, ProtocolError) as error:
             raise TryAgain(f"the leader cannot be reached: {error}") from error
 
-    async def _join(self, fields: Fields, observes: bool) -> dict[str, object]:
-        nid, addr = check_nid(fields.text("nid", 512)), fields.text("addr", 512)
-        incarnation = fields.number("incarnation", INCARNATION_MAX)
+    async def _join(self, args: JoinArgs, observes: bool) -> dict[str, object]:
+        nid, addr, incarnation = check_nid(args.nid), args.addr, args.incarnation
         parse_address(addr)
-        if self._member.is_agreed and not fields.flag("agrees"):
+        if self._member.is_agreed and not args.agrees:
             raise MembershipError(
                 f"this cluster uses features that the release of node {nid} lacks: install the "
                 f"release that the other nodes run, and start node {nid} again"
@@ -163,7 +162,7 @@ class Control:
                 await self._wait_for_commit(
                     lambda: _has(self._member.committed_membership, nid, incarnation)
                 )
-        elif known.addr == addr or fields.flag("overwrite"):
+        elif known.addr == addr or args.overwrite:
             self._member.log(
                 logging.WARNING,
                 f"node {nid} at {addr} has returned without its files; it starts over as a learner",
@@ -199,9 +198,8 @@ class Control:
         if found.incarnation == known.incarnation and found.addr != addr:
             raise RunsTwice(twice(known.nid, found.addr, addr))
 
-    async def _change(self, fields: Fields) -> dict[str, object]:
-        op, nid, addr = fields.text("op", 16), fields.text("nid", 512), fields.text("addr", 512)
-        incarnation = fields.number("incarnation", INCARNATION_MAX)
+    async def _change(self, args: ChangeArgs) -> dict[str, object]:
+        op, nid, addr, incarnation = args.op, args.nid, args.addr, args.incarnation
         if op not in OPS:
             raise MembershipError(f"unknown membership change {op!r}")
         if op in ("add", "observe"):

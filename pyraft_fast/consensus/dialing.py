@@ -14,7 +14,7 @@ from pyraft_fast._wire import VERSION, Frame, encode_frame
 from pyraft_fast.address import Address, parse_address
 from pyraft_fast.consensus.answers import Answers
 from pyraft_fast.consensus.door import Door, Opening, Unproven
-from pyraft_fast.consensus.frames import Fields, FrameType
+from pyraft_fast.consensus.frames import FrameType, Response
 from pyraft_fast.errors import (
     ClusterDown,
     ConfigError,
@@ -26,6 +26,7 @@ from pyraft_fast.errors import (
     Uncertain,
 )
 from pyraft_fast.limits import KIB
+from pyraft_fast.serialization import convert
 
 CONNECT_SECONDS_MAX: Final = 1.5
 PROOF_SECONDS_MAX: Final = 2.0
@@ -171,10 +172,12 @@ async def ask(
         transport.abort()
     if isinstance(header, Exception):
         raise header
-    fields = Fields(header, "a response")
-    if fields.flag("ok"):
-        return fields.table("value")
-    raise _error_of(fields.text("code", 32), fields.text("text"))
+    response = convert(header, Response, "a response")
+    if response.ok and response.value is not None:
+        return response.value
+    if response.ok or response.code is None:
+        raise ProtocolError("a response has neither a value nor an error")
+    raise _ANSWERED.get(response.code, MembershipError)(response.text)
 
 
 _ANSWERED: Final[dict[str, type[RaftException]]] = {
@@ -183,12 +186,6 @@ _ANSWERED: Final[dict[str, type[RaftException]]] = {
     RunsTwice.code: RunsTwice,
     Uncertain.code: Uncertain,
 }
-
-
-def _error_of(code: str, text: str) -> RaftException:
-    if code in _ANSWERED:
-        return _ANSWERED[code](text)
-    return MembershipError(text)
 
 
 async def ask_any(

@@ -23,9 +23,11 @@ import os
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
+from msgspec.structs import astuple
+
 from pyraft_fast._wire import Frame, encode_frame
 from pyraft_fast.consensus.answers import Answers
-from pyraft_fast.consensus.frames import Fields, FrameType
+from pyraft_fast.consensus.frames import Challenge, FrameType, Proof, Prove, Refusal
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.security.certificates import NodeContexts, files_of, reason_of
 from pyraft_fast.security.kept import Kept
@@ -33,7 +35,6 @@ from pyraft_fast.security.lobby import Lobby
 from pyraft_fast.security.secrets import (
     CALLED,
     CALLING,
-    CODE_BYTES,
     NONCE_BYTES,
     Secret,
     code_of,
@@ -41,6 +42,7 @@ from pyraft_fast.security.secrets import (
     read_secret,
 )
 from pyraft_fast.security.tunnel import MutualTunnel, Tunnel, make_room
+from pyraft_fast.serialization import convert
 from pyraft_fast.settings import Settings
 
 HANDSHAKES_MAX: Final = 64  # concurrent TLS handshakes on the peer port
@@ -201,25 +203,25 @@ class Entry:
     def answer(self, frame: Frame) -> bytes:
         """The answer to PROVE or PROOF. Raises Unproven, or ProtocolError."""
         if frame.type == FrameType.PROVE and not self._nonces:
-            return self._challenge(Fields(frame.header, "a proof"))
+            return self._challenge(convert(frame.header, Prove, "a proof"))
         if frame.type == FrameType.PROOF and len(self._nonces) == 2 and not self.is_proven:
-            return self._prove(Fields(frame.header, "a proof"))
+            return self._prove(convert(frame.header, Proof, "a proof"))
         raise ProtocolError("unexpected authentication message")
 
-    def _challenge(self, fields: Fields) -> bytes:
-        theirs = fields.blob("nonce", NONCE_BYTES)
-        if fields.number("version") != PROVING_VERSION or len(theirs) != NONCE_BYTES:
+    def _challenge(self, prove: Prove) -> bytes:
+        theirs = prove.nonce
+        if prove.version != PROVING_VERSION or len(theirs) != NONCE_BYTES:
             raise ProtocolError("unsupported version of the authentication protocol")
         is_asked = self._door is not None and bool(self._door.keys)
         own = os.urandom(NONCE_BYTES) if is_asked else b""
         self._nonces = [theirs, own] if own else [theirs]
         return encode_frame(FrameType.CHALLENGE, {"nonce": own})
 
-    def _prove(self, fields: Fields) -> bytes:
+    def _prove(self, proof: Proof) -> bytes:
         door = self._door
-        who, to, code = _read_proof(fields)
+        who, to = Who(proof.cluster, proof.nid), proof.to
         keys = [] if door is None else door.keys
-        key = key_of(keys, code, CALLING, self._nonces, *who, to)
+        key = key_of(keys, proof.code, CALLING, self._nonces, *who, to)
         if key is None or door is None:
             raise Unproven("it has a different cluster secret")
         me = door.who()
@@ -239,11 +241,6 @@ class Entry:
 def _proof(key: bytes, side: str, nonces: list[bytes], who: Who, to: str) -> bytes:
     code = code_of(key, side, nonces, *who, to)
     return encode_frame(FrameType.PROOF, {**who._asdict(), "to": to, "code": code})
-
-
-def _read_proof(fields: Fields) -> tuple[Who, str, bytes]:
-    who = Who(fields.number("cluster"), fields.text("nid", 512))
-    return who, fields.text("to", 512), fields.blob("code", CODE_BYTES)
 
 
 class Opening(Answers):
@@ -281,13 +278,13 @@ class Opening(Answers):
 
     def on_frame(self, frame: Frame) -> None:
         if frame.type == FrameType.REFUSE:
-            raise Unproven(Fields(frame.header, "a refusal").text("reason", 2048))
+            raise Unproven(convert(frame.header, Refusal, "a refusal").reason)
         if frame.type == FrameType.CHALLENGE and len(self._nonces) == 1:
-            self._prove(Fields(frame.header, "a challenge").blob("nonce", NONCE_BYTES))
+            self._prove(convert(frame.header, Challenge, "a challenge").nonce)
         elif frame.type == FrameType.PROOF and len(self._nonces) == 2:
-            who, to, code = _read_proof(Fields(frame.header, "a proof"))
+            cluster, nid, to, code = astuple(convert(frame.header, Proof, "a proof"))
             if to != self._door.who().nid or not key_of(
-                [self._key], code, CALLED, self._nonces, *who, to
+                [self._key], code, CALLED, self._nonces, cluster, nid, to
             ):
                 raise Unproven("it does not know the cluster secret")
             self._hand_over()

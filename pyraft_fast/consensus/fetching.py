@@ -11,8 +11,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyraft_fast._wire import encode_frame
-from pyraft_fast.consensus.frames import Fields, FrameType
+from pyraft_fast.consensus.frames import FrameType, SnapshotWanted
 from pyraft_fast.errors import StorageError
+from pyraft_fast.serialization import convert
 
 if TYPE_CHECKING:
     from pyraft_fast.consensus.driver import Driver
@@ -61,7 +62,7 @@ class Fetching:
 
     def asked(self, nid: str, header: object) -> None:
         """Handle a request for a snapshot from node `nid`. Raises ProtocolError."""
-        self._wanting[nid] = Fields(header, "a question for a snapshot").number("index")
+        self._wanting[nid] = convert(header, SnapshotWanted, "a request for a snapshot").index
         self.serve()
         if self._wanting:
             self._driver.want_snapshot()

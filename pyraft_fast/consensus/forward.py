@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from pyraft_fast import _entry
 from pyraft_fast._wire import Frame, encode_frame
-from pyraft_fast.consensus.frames import Fields, FrameType
-from pyraft_fast.consensus.identity import INCARNATION_MAX
+from pyraft_fast.consensus.frames import Forward, FrameType
 from pyraft_fast.errors import ProtocolError
-
-START_MAX: Final = 2**40 - 1
-BATCH_MAX: Final = 2**48 - 1
+from pyraft_fast.serialization import convert
 
 
 class Proposal:
@@ -39,14 +34,8 @@ def encode_forward(proposal: Proposal) -> list[bytes]:
 
 def decode_forward(frame: Frame) -> Proposal:
     """The proposal in a FORWARD frame. Raises ProtocolError."""
-    fields = Fields(frame.header, "a forwarded batch")
+    header = convert(frame.header, Forward, "a forwarded batch")
     payload = bytes(frame.body)
-    if _entry.crc32c(payload) != fields.number("crc"):
+    if _entry.crc32c(payload) != header.crc:
         raise ProtocolError("a forwarded batch does not match its checksum")
-    return Proposal(
-        fields.number("origin", INCARNATION_MAX),
-        fields.number("start", START_MAX),
-        fields.number("batch", BATCH_MAX),
-        fields.number("count", 2**32 - 1),
-        payload,
-    )
+    return Proposal(header.origin, header.start, header.batch, header.count, payload)

@@ -1,18 +1,28 @@
-"""The types of frames between nodes, and validation of their headers.
+"""The types of frames between nodes, and the layouts of their headers.
 
-`_wire` does the framing itself.
+`_wire` does the framing itself. Headers come from another machine, so a receiver passes each one
+through `serialization.convert`. A field that a later release adds needs a default.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from enum import IntEnum
-from typing import Any, Final
+from typing import Annotated, Final, TypeAlias
 
-from pyraft_fast.errors import ProtocolError
-from pyraft_fast.limits import KIB
+from msgspec import Meta, Struct
+
+from pyraft_fast.limits import DIGESTS_BYTES_MAX
+from pyraft_fast.security.secrets import CODE_BYTES, NONCE_BYTES
+from pyraft_fast.serialization import Unsigned
 
 MAGIC: Final = "pyraft-fast peer"
+INCARNATION_MAX: Final = 2**32 - 1
+
+Incarnation: TypeAlias = Annotated[int, Meta(ge=0, le=INCARNATION_MAX)]
+Offset: TypeAlias = Annotated[int, Meta(ge=0, le=2**63 - 1)]
+Word: TypeAlias = Annotated[str, Meta(max_length=32)]
+Name: TypeAlias = Annotated[str, Meta(max_length=512)]  # a node's id or address
+Text: TypeAlias = Annotated[str, Meta(max_length=4096)]
 
 
 class FrameType(IntEnum):
@@ -36,57 +46,98 @@ class FrameType(IntEnum):
     PROOF = 16
 
 
-class Fields:
-    """Reads the fields of a received header, checking each one's type and range.
+class Challenge(Struct):
+    nonce: Annotated[bytes, Meta(max_length=NONCE_BYTES)]
 
-    Headers come from another machine. An invalid value raises a ProtocolError that names the field.
-    """
 
-    def __init__(self, header: object, what: str) -> None:
-        if not isinstance(header, dict):
-            raise ProtocolError(f"{what} from a peer has no fields")
-        self._values = header
-        self._what = what
+class Prove(Challenge):
+    version: Unsigned
 
-    def _checked(self, name: str, fits: Callable[[Any], bool]) -> Any:
-        value = self._values.get(name)
-        if not fits(value):
-            raise ProtocolError(f"{self._what} from a peer has a bad {name}: {value!r:.80}")
-        return value
 
-    def number(self, name: str, maximum: int = 2**64 - 1) -> int:
-        """An integer from 0 to `maximum`."""
-        value: int = self._checked(name, lambda v: type(v) is int and 0 <= v <= maximum)
-        return value
+class Proof(Struct):
+    cluster: Unsigned
+    nid: Name
+    to: Name
+    code: Annotated[bytes, Meta(max_length=CODE_BYTES)]
 
-    def text(self, name: str, length_max: int = 4096) -> str:
-        """A string of at most `length_max` characters."""
-        value: str = self._checked(name, lambda v: isinstance(v, str) and len(v) <= length_max)
-        return value
 
-    def flag(self, name: str) -> bool:
-        """A boolean."""
-        value: bool = self._checked(name, lambda v: isinstance(v, bool))
-        return value
+class Refusal(Struct, frozen=True):
+    """Why a greeting was refused: a REFUSED_ code and a readable explanation."""
 
-    def blob(self, name: str, length_max: int = 64 * KIB) -> bytes:
-        """A byte string of at most `length_max` bytes."""
-        value: bytes = self._checked(name, lambda v: isinstance(v, bytes) and len(v) <= length_max)
-        return value
+    code: Word
+    reason: Text
 
-    def texts(self, name: str, count_max: int = 256) -> list[str]:
-        """A list of strings."""
-        value: list[str] = self._checked(
-            name,
-            lambda v: (
-                isinstance(v, list) and len(v) <= count_max and all(isinstance(t, str) for t in v)
-            ),
-        )
-        return value
 
-    def table(self, name: str) -> dict[str, object]:
-        """A map with string keys."""
-        value: dict[str, object] = self._checked(
-            name, lambda v: isinstance(v, dict) and all(isinstance(key, str) for key in v)
-        )
-        return value
+class Request(Struct):
+    version: Unsigned
+    op: Word
+    args: dict[str, object]
+
+
+class Response(Struct):
+    """Has a value if the request succeeded, and otherwise an error's code and text."""
+
+    ok: bool
+    value: dict[str, object] | None = None
+    code: Word | None = None
+    text: Text = ""
+
+
+class Invitation(Struct):
+    addr: Name
+
+
+class ControlArgs(Struct):
+    """The arguments that every request to the leader has."""
+
+    cluster: Unsigned
+
+
+class TransferArgs(ControlArgs):
+    nid: Name
+
+
+class JoinArgs(ControlArgs):
+    nid: Name
+    addr: Name
+    incarnation: Incarnation
+    overwrite: bool = False
+    agrees: bool = False  # release 02851c3 does not send it
+
+
+class ChangeArgs(ControlArgs):
+    op: Word
+    nid: Name
+    addr: Name
+    incarnation: Incarnation
+
+
+class Forward(Struct):
+    origin: Incarnation
+    start: Annotated[int, Meta(ge=0, lt=2**40)]
+    batch: Annotated[int, Meta(ge=0, lt=2**48)]
+    count: Annotated[int, Meta(ge=0, lt=2**32)]
+    crc: Unsigned
+
+
+class SnapshotWanted(Struct):
+    index: Unsigned
+
+
+class SnapshotChunk(Struct):
+    index: Unsigned
+    term: Unsigned
+    offset: Offset
+    crc: Unsigned
+
+
+class SnapshotAck(Struct):
+    index: Unsigned
+    term: Unsigned
+    offset: Offset
+    state: Word
+    reason: Text = ""
+
+
+class Digests(Struct):
+    note: Annotated[bytes, Meta(max_length=DIGESTS_BYTES_MAX)]

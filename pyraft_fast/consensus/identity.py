@@ -10,12 +10,15 @@ from __future__ import annotations
 from collections.abc import Awaitable
 from typing import Final, NamedTuple, Protocol
 
+from msgspec import Struct, structs
+
 from pyraft_fast._wire import VERSION, Frame
 from pyraft_fast.consensus.door import Door
-from pyraft_fast.consensus.frames import MAGIC, Fields
+from pyraft_fast.consensus.frames import MAGIC, Incarnation, Name, Word
+from pyraft_fast.consensus.frames import Refusal as Refusal
 from pyraft_fast.errors import ProtocolError
+from pyraft_fast.serialization import Unsigned, convert
 
-INCARNATION_MAX: Final = 2**32 - 1
 ENDLESS: Final = 2**64 - 1
 
 # Reasons for refusing a greeting. "removed", "old" and "twice" are permanent.
@@ -63,44 +66,35 @@ class Hello(NamedTuple):
 
     def header(self) -> dict[str, object]:
         """The fields as they are sent."""
-        return {
-            "magic": MAGIC,
-            "version": VERSION,
-            "cluster": self.caller.cluster,
-            "nid": self.caller.nid,
-            "addr": self.caller.addr,
-            "incarnation": self.caller.incarnation,
-            "to_nid": self.to_nid,
-            "to_incarnation": self.to_incarnation,
-            **self.life._asdict(),
-        }
+        sent = _Greeting(MAGIC, VERSION, *self.caller, self.to_nid, self.to_incarnation, *self.life)
+        return structs.asdict(sent)
+
+
+class _Greeting(Struct):
+    """The header of a HELLO frame."""
+
+    magic: Word
+    version: Unsigned
+    cluster: Unsigned
+    nid: Name
+    addr: Name
+    incarnation: Incarnation
+    to_nid: Name
+    to_incarnation: Unsigned
+    start: Unsigned = 0
+    before: Unsigned = 0
+    last: Unsigned = ENDLESS
 
 
 def read_hello(header: object) -> Hello:
     """Parse a greeting from a received header. Raises ProtocolError."""
-    known = {**Life()._asdict(), **header} if isinstance(header, dict) else header
-    fields = Fields(known, "a greeting")
-    if fields.text("magic") != MAGIC:
+    got = convert(header, _Greeting, "a greeting")
+    if got.magic != MAGIC:
         raise ProtocolError("a greeting from something that is not a pyraft-fast node")
-    if fields.number("version") != VERSION:
-        raise ProtocolError(
-            f"a peer speaks version {fields.number('version')}, this node {VERSION}"
-        )
-    caller = Identity(
-        fields.number("cluster"),
-        fields.text("nid", 512),
-        fields.text("addr", 512),
-        fields.number("incarnation", INCARNATION_MAX),
-    )
-    life = Life(fields.number("start"), fields.number("before"), fields.number("last"))
-    return Hello(caller, fields.text("to_nid", 512), fields.number("to_incarnation"), life)
-
-
-class Refusal(NamedTuple):
-    """Why a greeting was refused: a REFUSED_ code and a readable explanation."""
-
-    code: str
-    reason: str
+    if got.version != VERSION:
+        raise ProtocolError(f"a peer speaks version {got.version}, this node {VERSION}")
+    caller = Identity(got.cluster, got.nid, got.addr, got.incarnation)
+    return Hello(caller, got.to_nid, got.to_incarnation, Life(got.start, got.before, got.last))
 
 
 def judge_hello(me: Identity, hello: Hello, removed: tuple[int, ...]) -> Refusal | None:

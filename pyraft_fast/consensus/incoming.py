@@ -15,7 +15,7 @@ from typing import Any, Final, cast
 
 from pyraft_fast._wire import VERSION, Frame, encode_frame
 from pyraft_fast.consensus.door import REFUSED_UNPROVEN, Entry, Unproven
-from pyraft_fast.consensus.frames import Fields, FrameType
+from pyraft_fast.consensus.frames import FrameType, Request
 from pyraft_fast.consensus.identity import (
     REFUSED_OLD,
     REFUSED_TWICE,
@@ -29,6 +29,7 @@ from pyraft_fast.consensus.saying import ThrottledLog
 from pyraft_fast.errors import ProtocolError, RaftException, TryAgain
 from pyraft_fast.limits import PEER_FRAME_BYTES_MAX
 from pyraft_fast.security.certificates import reason_of
+from pyraft_fast.serialization import convert
 
 FIRST_FRAME_SECONDS_MAX: Final = 5.0
 CALLERS_MAX: Final = 256  # connections on the peer port, links and strangers together
@@ -260,12 +261,11 @@ class _Caller(asyncio.BufferedProtocol):
         self._close()
 
     def _request(self, frame: Frame) -> None:
-        fields = Fields(frame.header, "a request")
-        if fields.number("version") != VERSION:
-            raise ProtocolError(f"a request of version {fields.number('version')}")
-        op, args = fields.text("op", 32), fields.table("args")
+        request = convert(frame.header, Request, "a request")
+        if request.version != VERSION:
+            raise ProtocolError(f"a request of version {request.version}")
         self._stop_deadline()
-        self._task = asyncio.get_running_loop().create_task(self._answer(op, args))
+        self._task = asyncio.get_running_loop().create_task(self._answer(request.op, request.args))
 
     async def _answer(self, op: str, args: dict[str, object]) -> None:
         try:

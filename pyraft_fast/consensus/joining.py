@@ -20,13 +20,15 @@ import asyncio
 import logging
 import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Annotated, Final, NamedTuple
+
+from msgspec import Meta, Struct, structs
 
 from pyraft_fast.address import Address
 from pyraft_fast.consensus.dialing import Unanswered, Unreachable, ask, ask_any, look_up
 from pyraft_fast.consensus.door import Door
-from pyraft_fast.consensus.frames import Fields
-from pyraft_fast.consensus.identity import INCARNATION_MAX, Identity
+from pyraft_fast.consensus.frames import Incarnation, Name
+from pyraft_fast.consensus.identity import Identity
 from pyraft_fast.consensus.saying import ThrottledLog
 from pyraft_fast.errors import (
     ClusterDown,
@@ -36,6 +38,7 @@ from pyraft_fast.errors import (
     TryAgain,
 )
 from pyraft_fast.limits import MEMBERS_MAX
+from pyraft_fast.serialization import Unsigned, convert
 from pyraft_fast.settings import Settings
 
 PROBE_SECONDS_MAX: Final = 2.0
@@ -46,7 +49,7 @@ REDIRECTS_MAX: Final = 5
 WHYS_MAX: Final = 3  # connection errors shown in one log line
 
 
-class Answer(NamedTuple):
+class Answer(Struct, frozen=True):
     """A node's answer to a probe.
 
     - `listing`: the ids on its list, empty until all of them have answered it.
@@ -58,39 +61,26 @@ class Answer(NamedTuple):
     Release 0.1 does not send the last three.
     """
 
-    nid: str
-    addr: str
-    incarnation: int
-    cluster: int
+    nid: Name
+    addr: Name
+    incarnation: Incarnation
+    cluster: Unsigned
     loads: bool
     removed: bool
-    listing: tuple[str, ...]
-    leader_addr: str
-    backup: str = ""
-    names: tuple[str, ...] = ()
+    listing: Annotated[tuple[str, ...], Meta(max_length=256)]
+    leader_addr: Name
+    backup: Name = ""
+    names: Annotated[tuple[str, ...], Meta(max_length=256)] = ()
     observes: bool = False
 
     def value(self) -> dict[str, object]:
         """The fields as they are sent."""
-        return {**self._asdict(), "listing": list(self.listing), "names": list(self.names)}
+        return structs.asdict(self)
 
 
 def read_answer(value: dict[str, object]) -> Answer:
     """Parse an Answer from a received map. Raises ProtocolError."""
-    fields = Fields({"backup": "", "names": [], "observes": False, **value}, "an answer to a probe")
-    return Answer(
-        fields.text("nid", 512),
-        fields.text("addr", 512),
-        fields.number("incarnation", INCARNATION_MAX),
-        fields.number("cluster"),
-        fields.flag("loads"),
-        fields.flag("removed"),
-        tuple(fields.texts("listing")),
-        fields.text("leader_addr", 512),
-        fields.text("backup", 512),
-        tuple(fields.texts("names")),
-        fields.flag("observes"),
-    )
+    return convert(value, Answer, "an answer to a probe")
 
 
 class Join(NamedTuple):
@@ -270,7 +260,7 @@ class Joiner:
                     raise refusal
                 is_counted = False
             names = tuple(sorted(self._names))
-            self._me = self._me._replace(listing=listing if is_counted else (), names=names)
+            self._me = structs.replace(self._me, listing=listing if is_counted else (), names=names)
             self._compare_backups(answers)
             verdict = decide(self._me, answers, given, self._expect, groups)
             if isinstance(verdict, Found):

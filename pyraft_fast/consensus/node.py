@@ -24,10 +24,9 @@ from pyraft_fast.consensus.diskwork import ALWAYS, Call, LogWriter
 from pyraft_fast.consensus.door import Who, make_door
 from pyraft_fast.consensus.driver import Driver, Parts
 from pyraft_fast.consensus.file_watch import FileWatch
-from pyraft_fast.consensus.frames import Fields
+from pyraft_fast.consensus.frames import INCARNATION_MAX, Invitation
 from pyraft_fast.consensus.identity import (
     ENDLESS,
-    INCARNATION_MAX,
     REFUSED_OLD,
     REFUSED_TWICE,
     Hello,
@@ -59,6 +58,7 @@ from pyraft_fast.errors import (
     StartError,
     TryAgain,
 )
+from pyraft_fast.serialization import convert
 from pyraft_fast.settings import Settings
 from pyraft_fast.storage.lock import HeldLock
 
@@ -481,15 +481,15 @@ class Node:
         if op == "PROBE":
             return self._probe_answer().value()
         if op == "INVITE":
-            return self._accept_invitation(Fields(args, "an invitation"))
+            return self._accept_invitation(convert(args, Invitation, "an invitation").addr)
         if self._driver is None:
             raise TryAgain(f"node {self._identity.nid} has no cluster yet")
         return await self._control.from_peer(op, args)
 
-    def _accept_invitation(self, fields: Fields) -> dict[str, object]:
+    def _accept_invitation(self, addr: str) -> dict[str, object]:
         if self._joiner is None:
             raise MembershipError(f"node {self._identity.nid} is not looking for a cluster")
-        self._joiner.invite(fields.text("addr", 512))
+        self._joiner.invite(addr)
         return {}
 
     def _probe_answer(self) -> Answer:

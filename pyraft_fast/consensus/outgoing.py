@@ -15,12 +15,13 @@ from pyraft_fast._wire import Frame, encode_frame
 from pyraft_fast.address import Address
 from pyraft_fast.consensus.answers import Answers
 from pyraft_fast.consensus.dialing import Unreachable, connect, look_up
-from pyraft_fast.consensus.frames import Fields, FrameType
+from pyraft_fast.consensus.frames import FrameType
 from pyraft_fast.consensus.identity import REFUSED_JOINING, Hello, PeerHost, Refusal
 from pyraft_fast.consensus.outlet import Outlet, Target
 from pyraft_fast.consensus.saying import ThrottledLog
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.security.certificates import reason_of
+from pyraft_fast.serialization import convert
 
 WELCOME_SECONDS_MAX: Final = 2.0
 BACKOFF_SECONDS_MIN: Final = 0.03
@@ -57,8 +58,7 @@ def _read_welcome(kind: int, header: object) -> Refusal | None:
         return None
     if kind != FrameType.REFUSE:
         raise ProtocolError("the called node sent an unexpected reply to the greeting")
-    fields = Fields(header, "a refusal")
-    return Refusal(fields.text("code", 32), fields.text("reason", 2048))
+    return convert(header, Refusal, "a refusal")
 
 
 class PeerLink:

@@ -25,6 +25,7 @@ from typing import Final, Protocol
 
 from pyraft_fast import _entry
 from pyraft_fast.errors import broken, check
+from pyraft_fast.serialization import packb
 
 READ_BYTES_MAX: Final = 4 * 1024 * 1024  # entries fetched from the log at once
 LAZY_SECONDS: Final = 0.01  # how long non-urgent entries may wait in the ring
@@ -234,5 +235,5 @@ class Publisher:
 
 
 def _seal_snapshot(place: SnapshotPlace) -> bytes:
-    payload = _entry.packb([place.path, place.index, place.term])
+    payload = packb([place.path, place.index, place.term])
     return _entry.seal(_entry.KIND_SNAPSHOT, place.index, place.term, 0, 0, 0, 0, 0, payload)

@@ -15,17 +15,21 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import asdict
 
 from pyraft_fast import _entry
 from pyraft_fast._wire import Frame, encode_frame
-from pyraft_fast.consensus.frames import Fields, FrameType
+from pyraft_fast.consensus.frames import FrameType, Offset, SnapshotAck, SnapshotChunk
 from pyraft_fast.consensus.identity import PeerHost
 from pyraft_fast.consensus.saying import ThrottledLog
 from pyraft_fast.core.membership import Membership
 from pyraft_fast.errors import DamagedFile, ProtocolError, StorageError
 from pyraft_fast.limits import SNAPSHOT_CHUNK_BYTES
+from pyraft_fast.serialization import Unsigned, convert
 from pyraft_fast.storage.disk import OS_DISK, Disk, failed
 from pyraft_fast.storage.snapshot import Meta, PartialSnapshot, prune, verify_snapshot
 
@@ -33,7 +37,6 @@ CHUNKS_IN_FLIGHT_MAX: Final = 4
 SILENCE_SECONDS_MAX: Final = 10.0  # a transfer is aborted after this long without an ack
 CHECK_SECONDS: Final = 2.0  # between keepalives while a file is verified
 SAME_TROUBLE_SECONDS: Final = 60.0  # before the same failure is logged again
-OFFSET_MAX: Final = 2**63 - 1
 
 
 @dataclass(frozen=True)
@@ -47,14 +50,13 @@ class SnapshotFile:
     membership: bytes
 
 
-@dataclass(frozen=True)
-class Offer:
+class Offer(Struct, frozen=True):
     """What identifies a snapshot in transfer; chunks and acknowledgements repeat index and term."""
 
-    index: int
-    term: int
-    time_ms: int
-    total_bytes: int
+    index: Unsigned
+    term: Unsigned
+    time_ms: Unsigned
+    total_bytes: Offset
     membership: bytes
 
     @property
@@ -66,20 +68,6 @@ class Offer:
     def key(self) -> tuple[int, int, int]:
         """Equal keys mean the same bytes."""
         return self.index, self.term, self.total_bytes
-
-
-def read_offer(header: object) -> Offer:
-    """Parse an Offer from a received header. Raises ProtocolError."""
-    fields = Fields(header, "a snapshot offer")
-    membership = fields.blob("membership")
-    Membership.decode(membership)  # validate it while the offer can still be refused
-    return Offer(
-        fields.number("index"),
-        fields.number("term"),
-        fields.number("time_ms"),
-        fields.number("total_bytes", OFFSET_MAX),
-        membership,
-    )
 
 
 SendFrame = Callable[[str, Sequence[bytes]], bool]
@@ -185,17 +173,16 @@ class SnapshotSender:
 
     def acknowledged(self, nid: str, header: object) -> None:
         """Handle an acknowledgement. Raises ProtocolError."""
-        fields = Fields(header, "a snapshot acknowledgement")
-        index, term = fields.number("index"), fields.number("term")
-        offset, state = fields.number("offset", OFFSET_MAX), fields.text("state", 16)
+        ack = convert(header, SnapshotAck, "a snapshot acknowledgement")
+        offset, state = ack.offset, ack.state
         transfer = self._transfers.get(nid)
-        if transfer is None or (index, term) != transfer.offer.place:
+        if transfer is None or (ack.index, ack.term) != transfer.offer.place:
             return
         transfer.heard = asyncio.get_running_loop().time()
         if state == "done":
             self._end(nid, True, "done")
         elif state == "failed":
-            self._end(nid, False, fields.text("reason"))
+            self._end(nid, False, ack.reason)
             self._verify(transfer.path)
         elif offset > transfer.offer.total_bytes:
             raise ProtocolError("a snapshot acknowledgement lies past the end")
@@ -236,12 +223,7 @@ class SnapshotSender:
             return
         offset, data = chunk.result()
         if offset == transfer.sent and transfer.acked >= 0:
-            header = {
-                "index": transfer.offer.index,
-                "term": transfer.offer.term,
-                "offset": offset,
-                "crc": _entry.crc32c(data),
-            }
+            header = asdict(SnapshotChunk(*transfer.offer.place, offset, _entry.crc32c(data)))
             frame = encode_frame(FrameType.SNAPSHOT_CHUNK, header, len(data))
             if not self._send(transfer.nid, [frame, data]):
                 return  # link_up offers again
@@ -342,7 +324,8 @@ class SnapshotReceiver:
 
     def offered(self, nid: str, header: object) -> None:
         """Handle an offer from `nid`. Raises ProtocolError."""
-        offer = read_offer(header)
+        offer = convert(header, Offer, "a snapshot offer")
+        Membership.decode(offer.membership)  # validate it while the offer can still be refused
         if self._has(offer):
             self._acknowledge(nid, offer, offer.total_bytes, "done")
             return
@@ -352,16 +335,14 @@ class SnapshotReceiver:
 
     def chunk(self, nid: str, frame: Frame) -> None:
         """Handle a chunk from `nid`. Raises ProtocolError."""
-        fields = Fields(frame.header, "a snapshot chunk")
-        key = (fields.number("index"), fields.number("term"))
-        offset, crc = fields.number("offset", OFFSET_MAX), fields.number("crc")
+        chunk = convert(frame.header, SnapshotChunk, "a snapshot chunk")
         if len(frame.body) > SNAPSHOT_CHUNK_BYTES or self._work.qsize() > 4 * CHUNKS_IN_FLIGHT_MAX:
             raise ProtocolError("more snapshot chunks than agreed")
-        if _entry.crc32c(frame.body) != crc:
+        if _entry.crc32c(frame.body) != chunk.crc:
             raise ProtocolError("a snapshot chunk does not match its checksum")
         offer = self._offer
-        if offer is not None and key == offer.place:
-            self._work.put_nowait((nid, offer, offset, bytes(frame.body)))
+        if offer is not None and (chunk.index, chunk.term) == offer.place:
+            self._work.put_nowait((nid, offer, chunk.offset, bytes(frame.body)))
 
     async def _run(self) -> None:
         loop = asyncio.get_running_loop()
@@ -435,13 +416,7 @@ class SnapshotReceiver:
     def _acknowledge(
         self, nid: str, offer: Offer, offset: int, state: str, reason: str = ""
     ) -> None:
-        header = {
-            "index": offer.index,
-            "term": offer.term,
-            "offset": offset,
-            "state": state,
-            "reason": reason,
-        }
+        header = asdict(SnapshotAck(*offer.place, offset, state, reason))
         self._answer = (nid, encode_frame(FrameType.SNAPSHOT_ACK, header))
         self._send(nid, [self._answer[1]])
 

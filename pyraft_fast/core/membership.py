@@ -20,14 +20,15 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import MembershipError, ProtocolError, check
 from pyraft_fast.limits import MEMBERS_MAX, TOMBSTONES_MAX
+from pyraft_fast.serialization import Unsigned, convert, packb, unpackb
 
 VOTER: Final = "voter"
 LEARNER: Final = "learner"
 OBSERVER: Final = "observer"
 ROLES: Final = (VOTER, LEARNER, OBSERVER)
+_LAYOUT: Final = tuple[Unsigned, list[tuple[str, str, Unsigned, str]], list[Unsigned], Unsigned]
 
 
 class Member(NamedTuple):
@@ -141,20 +142,15 @@ class Membership(NamedTuple):
     def encode(self) -> bytes:
         """Serialize the membership for a log entry or a snapshot."""
         members = [[m.nid, m.addr, m.incarnation, m.role] for m in self.members]
-        return bytes(packb([self.cluster, members, list(self.removed), self.bootstrap]))
+        return packb([self.cluster, members, list(self.removed), self.bootstrap])
 
     @classmethod
     def decode(cls, data: bytes) -> Membership:
         """Read what `encode` wrote. Raises ProtocolError for anything else."""
-        value = unpackb(data)
-        if not isinstance(value, list) or len(value) != 4:
-            raise ProtocolError("a membership is not a list of four")
-        cluster, members, removed, bootstrap = value
-        if not _are_numbers((cluster, bootstrap)) or not isinstance(removed, list):
-            raise ProtocolError("a membership has bad numbers")
-        if not _are_numbers(removed) or not isinstance(members, list):
-            raise ProtocolError("a membership has bad lists")
-        found = tuple(_read_member(member) for member in members)
+        cluster, members, removed, bootstrap = convert(unpackb(data), _LAYOUT, "a membership")
+        found = tuple(Member(*member) for member in members)
+        if any(member.role not in ROLES for member in found):
+            raise ProtocolError("a member has an unknown role")
         if [m.nid for m in found] != sorted({m.nid for m in found}):
             raise ProtocolError("the members of a membership are not sorted by name")
         return cls(cluster, found, tuple(removed), bootstrap)
@@ -187,18 +183,3 @@ class Membership(NamedTuple):
         new = self._replace(members=members, removed=removed)
         is_settled = self.is_complete or new.is_complete
         return new._replace(bootstrap=0) if is_settled else new
-
-
-def _are_numbers(values: list[object] | tuple[object, ...]) -> bool:
-    return all(type(value) is int and 0 <= value < 2**64 for value in values)
-
-
-def _read_member(value: object) -> Member:
-    if not isinstance(value, list) or len(value) != 4:
-        raise ProtocolError("a member is not a list of four")
-    nid, addr, incarnation, role = value
-    if not isinstance(nid, str) or not isinstance(addr, str) or role not in ROLES:
-        raise ProtocolError("a member has a bad name, address or role")
-    if not _are_numbers((incarnation,)):
-        raise ProtocolError("a member has a bad incarnation")
-    return Member(nid, addr, incarnation, role)

@@ -5,7 +5,7 @@
     5 payload      msgpack list of the message's fields;
                    PROPOSE: u64 start, u64 batch, u32 count, then the raw batch
 
-Numbers are little-endian. Each message is a plain class. Although both processes run the same
+Numbers are little-endian. Each message's class is its layout. Although both processes run the same
 package, input is validated: an excessive length, an unknown type, or a missing or mistyped field
 raises ProtocolError, after which the link must be closed.
 """
@@ -14,12 +14,14 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
-from dataclasses import dataclass
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Annotated, Any, Final, NamedTuple, TypeAlias
+
+from msgspec import Struct, structs
 
 from pyraft_fast import _entry
 from pyraft_fast.errors import ProtocolError, check
 from pyraft_fast.limits import KIB, PIPE_FRAME_BYTES_MAX
+from pyraft_fast.serialization import Unsigned, convert, one_of, packb, unpackb
 
 PREFIX: Final = struct.Struct("<IB")
 PROPOSE_HEAD: Final = struct.Struct("<QQI")
@@ -29,200 +31,183 @@ ROLES: Final = ("follower", "candidate", "leader", "learner", "joining", "remove
 OPS: Final = ("add", "observe", "remove", "promote", "demote", "address")
 
 
+class _Message(Struct, array_like=True, forbid_unknown_fields=True):
+    """A list of fields, without extra ones."""
+
+
 # Serving process to consensus
 
 
-@dataclass(slots=True)
-class Start:
+class Start(_Message):
     """The first message: the node's settings, checked by the receiver."""
 
     settings: dict[str, Any]
 
 
-@dataclass(slots=True)
-class Propose:
+class Propose(_Message):
     """Batch number `batch` of serving session `start`: `count` encoded commands."""
 
-    start: int
-    batch: int
-    count: int
+    start: Unsigned
+    batch: Unsigned
+    count: Unsigned
     payload: bytes
 
 
-@dataclass(slots=True)
-class Read:
+class Read(_Message):
     """Request a read index. The answer comes through the ring, with the same context.
 
     With `by_lease`, a leader that holds a lease need not ask a majority.
     """
 
-    context: int
+    context: Unsigned
     by_lease: bool = False
 
 
-@dataclass(slots=True)
-class Applied:
+class Applied(_Message):
     """Everything up to `index` is applied, so publishing can continue from there.
 
     Sent after READY, and again after loading a snapshot that the ring announced.
     """
 
-    index: int
+    index: Unsigned
 
 
-@dataclass(slots=True)
-class SnapshotTaken:
+class SnapshotTaken(_Message):
     """A snapshot at `index` is durable at `path`, so older entries may be deleted."""
 
     path: str
-    index: int
-    term: int
+    index: Unsigned
+    term: Unsigned
 
 
-@dataclass(slots=True)
-class Fetch:
+class Fetch(_Message):
     """Entry `index` cannot be applied here.
 
     Fetch a snapshot that includes it from another node, and publish from there.
     """
 
-    index: int
+    index: Unsigned
 
 
-@dataclass(slots=True)
-class Clock:
+class Clock(_Message):
     """Advance the cluster clock, and say whether it follows the wall clock or the steady one."""
 
     follows_wall: bool
-    advance_ms: int
+    advance_ms: Unsigned
 
 
-@dataclass(slots=True)
-class Attends:
+class Attends(_Message):
     """Whether clients wait for other nodes' writes, which makes every commit urgent."""
 
     is_so: bool
 
 
-@dataclass(slots=True)
-class Change:
-    """Request a membership change. `op` is one of OPS, and `addr` may be ""."""
+class Change(_Message):
+    """Request a membership change. `addr` may be ""."""
 
-    request_id: int
-    op: str
+    request_id: Unsigned
+    op: Annotated[str, one_of(OPS)]
     nid: str
     addr: str
 
 
-@dataclass(slots=True)
-class Transfer:
+class Transfer(_Message):
     """Transfer leadership to `nid`, or to the best successor if ""."""
 
-    request_id: int
+    request_id: Unsigned
     nid: str
 
 
-@dataclass(slots=True)
-class Status:
+class Status(_Message):
     """Request the figures for INFO."""
 
-    request_id: int
+    request_id: Unsigned
 
 
-@dataclass(slots=True)
-class Digests:
+class Digests(_Message):
     """A best-effort note for the divergence guard of node `nid`, or of all members if ""."""
 
     nid: str
     note: bytes
 
 
-@dataclass(slots=True)
-class Leave:
+class Leave(_Message):
     """Disconnect from the other nodes, after transferring leadership if `hands_over` is set.
 
     DONE follows once all committed entries are in the ring and no more will come.
     """
 
-    request_id: int
+    request_id: Unsigned
     hands_over: bool
 
 
-@dataclass(slots=True)
-class Shutdown:
+class Shutdown(_Message):
     """Leave if that has not happened yet, finish pending writes, and exit."""
 
 
 # Consensus to serving process
 
 
-@dataclass(slots=True)
-class Ready:
+class Ready(_Message):
     """The log is recovered. Load the snapshot if there is one, and then send APPLIED.
 
     `start` numbers the new serving session. `snapshot_path` is "" if there is no snapshot.
     `cluster` and `incarnation` are 0 until a joining node has them.
     """
 
-    cluster: int
+    cluster: Unsigned
     nid: str
-    incarnation: int
-    start: int
+    incarnation: Unsigned
+    start: Unsigned
     snapshot_path: str
-    snapshot_index: int
+    snapshot_index: Unsigned
 
 
 class RoleFact(NamedTuple):
-    """The node's role, one of ROLES. The leader's fields are "" if it is unknown."""
+    """The node's role. The leader's fields are "" if it is unknown."""
 
-    role: str
-    term: int
+    role: Annotated[str, one_of(ROLES)]
+    term: Unsigned
     leader_nid: str
     leader_addr: str
     serving: bool
 
 
-@dataclass(slots=True)
-class Resend:
+class Resend(_Message):
     """Batches may have been lost. Send all pending ones again, in order."""
 
 
-@dataclass(slots=True)
-class Done:
+class Done(_Message):
     """The answer to CHANGE, TRANSFER, STATUS or LEAVE. `error_code` is "" on success."""
 
-    request_id: int
+    request_id: Unsigned
     value: Any
     error_code: str
     error_text: str
 
 
-@dataclass(slots=True)
-class DigestsFrom:
+class DigestsFrom(_Message):
     """A note from the guard of member `nid`."""
 
     nid: str
     note: bytes
 
 
-@dataclass(slots=True)
-class Log:
+class Log(_Message):
     """A log message, with a level from the logging module."""
 
-    level: int
+    level: Unsigned
     text: str
 
 
-@dataclass(slots=True)
-class SnapshotWanted:
+class SnapshotWanted(_Message):
     """Write a snapshot, unless one is already being written."""
 
 
-@dataclass(slots=True)
-class Fatal:
+class Fatal(_Message):
     """The node must exit with this status, for the reason in `text`."""
 
-    exit_status: int
+    exit_status: Unsigned
     text: str
 
 
@@ -246,31 +231,31 @@ ToServing: TypeAlias = Ready | RoleFact | Resend | Done | Log | Fatal | DigestsF
 Message: TypeAlias = ToConsensus | ToServing
 
 _PROPOSE: Final = 2
-_TYPES: Final[dict[int, tuple[type[Message], tuple[type, ...]]]] = {
-    1: (Start, (dict,)),
-    _PROPOSE: (Propose, (int, int, int, bytes)),
-    3: (Read, (int, bool)),
-    4: (Applied, (int,)),
-    5: (SnapshotTaken, (str, int, int)),
-    6: (Change, (int, str, str, str)),
-    7: (Transfer, (int, str)),
-    8: (Status, (int,)),
-    9: (Shutdown, ()),
-    10: (Digests, (str, bytes)),
-    11: (Fetch, (int,)),
-    12: (Clock, (bool, int)),
-    13: (Leave, (int, bool)),
-    14: (Attends, (bool,)),
-    33: (Ready, (int, str, int, int, str, int)),
-    34: (RoleFact, (str, int, str, str, bool)),
-    35: (Resend, ()),
-    36: (Done, (int, object, str, str)),
-    37: (Log, (int, str)),
-    38: (Fatal, (int, str)),
-    39: (DigestsFrom, (str, bytes)),
-    40: (SnapshotWanted, ()),
+_TYPES: Final[dict[int, type[Message]]] = {
+    1: Start,
+    _PROPOSE: Propose,
+    3: Read,
+    4: Applied,
+    5: SnapshotTaken,
+    6: Change,
+    7: Transfer,
+    8: Status,
+    9: Shutdown,
+    10: Digests,
+    11: Fetch,
+    12: Clock,
+    13: Leave,
+    14: Attends,
+    33: Ready,
+    34: RoleFact,
+    35: Resend,
+    36: Done,
+    37: Log,
+    38: Fatal,
+    39: DigestsFrom,
+    40: SnapshotWanted,
 }
-_NUMBERS: Final[dict[type, int]] = {kind: number for number, (kind, _) in _TYPES.items()}
+_NUMBERS: Final[dict[type, int]] = {kind: number for number, kind in _TYPES.items()}
 
 
 def encode(message: Message) -> bytes:
@@ -282,9 +267,9 @@ def encode(message: Message) -> bytes:
     if isinstance(message, Propose):
         payload = message.payload
         return propose_head(message.start, message.batch, message.count, len(payload)) + payload
-    kind = type(message)
-    payload = _entry.packb([getattr(message, name) for name in kind.__match_args__])
-    return _prefix(_NUMBERS[kind], len(payload)) + payload
+    fields = message if isinstance(message, RoleFact) else structs.astuple(message)
+    payload = _entry.packb(fields) if isinstance(message, Read) else packb(fields)
+    return _prefix(_NUMBERS[type(message)], len(payload)) + payload
 
 
 def propose_head(start: int, batch: int, count: int, payload_bytes: int) -> bytes:
@@ -373,18 +358,6 @@ def _decode(number: int, payload: memoryview) -> Message:
             raise ProtocolError(f"a proposal of {len(payload)} bytes")
         start, batch, count = PROPOSE_HEAD.unpack_from(payload)
         return Propose(start, batch, count, bytes(payload[PROPOSE_HEAD.size :]))
-    kind, wanted = _TYPES[number]
-    fields = _entry.unpackb(payload)
-    if type(fields) is not list or len(fields) != len(wanted):
-        raise ProtocolError(f"a {kind.__name__} message without its {len(wanted)} fields")
-    for field, want in zip(fields, wanted, strict=True):
-        if want is not object and type(field) is not want:
-            raise ProtocolError(f"a {kind.__name__} message with a {type(field).__name__} field")
-        if want is int and not 0 <= field < 2**64:
-            raise ProtocolError(f"a {kind.__name__} message with the number {field}")
-    message = kind(*fields)
-    if isinstance(message, RoleFact) and message.role not in ROLES:
-        raise ProtocolError(f"unknown role {message.role!r:.40}")
-    if isinstance(message, Change) and message.op not in OPS:
-        raise ProtocolError(f"unknown membership change {message.op!r:.40}")
-    return message
+    kind = _TYPES[number]
+    fields = _entry.unpackb(payload) if kind is Read else unpackb(payload)  # one per round of reads
+    return convert(fields, kind, kind.__name__)

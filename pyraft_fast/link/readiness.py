@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from pyraft_fast._entry import packb, unpackb
-from pyraft_fast.errors import ProtocolError
+from pyraft_fast.serialization import convert, packb, unpackb
 
 KIND: Final = "ready"
 PREFIX: Final = packb([KIND, 0, 0, 0])[:-2]
@@ -30,7 +29,4 @@ def decode(note: bytes) -> Report | None:
     """Return the report in `note`, or None for another kind of note. Raises ProtocolError."""
     if not note.startswith(PREFIX):
         return None
-    match unpackb(note):
-        case [_, _, bool(is_ready), int(applied)]:
-            return Report(is_ready, applied)
-    raise ProtocolError("a note about readiness is malformed")
+    return convert(unpackb(note)[2:], Report, "a note about readiness")

@@ -23,6 +23,9 @@ import sys
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+import msgpack
+import msgspec
+
 from pyraft_fast._slot import Slot
 from pyraft_fast.errors import ConfigError, StartError
 from pyraft_fast.limits import MIB, RING_BYTES
@@ -235,6 +238,8 @@ def child_environment() -> dict[str, str]:
     """Our environment, minus the variables that would change which code the child runs."""
     environment = {k: v for k, v in os.environ.items() if k not in VARIABLES_DROPPED}
     folders = [folder for folder in sys.path if os.path.isabs(folder)]
+    # The child needs these packages too, and we may have found them through a relative path.
+    folders += [os.path.dirname(os.path.abspath(one.__path__[0])) for one in (msgpack, msgspec)]
     environment[boot.PATH_VARIABLE] = os.pathsep.join(folders)
     own = environment.get(TUNABLES_VARIABLE)
     environment[TUNABLES_VARIABLE] = f"{HUGE_PAGES}:{own}" if own else HUGE_PAGES

@@ -15,7 +15,7 @@ from collections import Counter
 from multiprocessing.connection import Connection
 from typing import Any, Final, NoReturn
 
-from pyraft_fast._entry import header, packb, unpackb
+from pyraft_fast._entry import header
 from pyraft_fast.errors import CommandError, DamagedFile, broken
 from pyraft_fast.machines.shape import shape_of
 from pyraft_fast.replay.forecast import forecast
@@ -23,6 +23,7 @@ from pyraft_fast.replay.past import Past
 from pyraft_fast.replay.showing import held_by
 from pyraft_fast.replay.states import blocks, words_of
 from pyraft_fast.replay.watching import Trace, Watch, Words
+from pyraft_fast.serialization import packb, unpackb
 from pyraft_fast.serving.callbacks import Callbacks
 from pyraft_fast.serving.divergence.running_digest import OFF, Track
 from pyraft_fast.serving.process.engine import Engine

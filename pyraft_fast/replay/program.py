@@ -19,11 +19,11 @@ from multiprocessing import Pipe
 from typing import Any, Final, NoReturn
 
 from pyraft_fast import node
-from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.replay.past import Past
 from pyraft_fast.replay.player import Player
 from pyraft_fast.replay.showing import Held, PlainBytes
+from pyraft_fast.serialization import packb, unpackb
 
 START_SECONDS: Final = 60.0  # for a program to reach the start of its node
 LINES_SHOWN: Final = 12

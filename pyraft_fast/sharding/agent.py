@@ -7,9 +7,9 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Final
 
-from pyraft_fast._entry import packb
 from pyraft_fast.errors import SURELY_NOT, CommandError, ConfigError, RaftException, Uncertain
 from pyraft_fast.future import Future
+from pyraft_fast.serialization import packb
 from pyraft_fast.sharding import mover, shared
 from pyraft_fast.sharding.entries import BEGIN
 from pyraft_fast.sharding.gossip import Gossip, listing_of, member_id

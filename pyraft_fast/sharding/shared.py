@@ -11,10 +11,10 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.rdb.payload import is_empty, restore_libraries
+from pyraft_fast.serialization import packb, unpackb
 from pyraft_fast.sharding.state import ENTRY, Directory
 from pyraft_fast.worker.acl import users
 from pyraft_fast.worker.admin import shared_settings

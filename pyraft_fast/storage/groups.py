@@ -34,6 +34,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple, Protocol
 
+from pyraft_fast import serialization
 from pyraft_fast._entry import (
     HEADER_SIZE,
     KIND_COMMANDS,
@@ -44,7 +45,6 @@ from pyraft_fast._entry import (
     KIND_STATE,
     Header,
     header,
-    packb,
     seal,
     seal_group,
     unpackb,
@@ -141,7 +141,7 @@ def padded(length: int) -> int:
 def encode_head(head: Head) -> bytes:
     """Encode and pad the SEGMENT record."""
     identity = head.identity
-    payload = packb(
+    payload = serialization.packb(
         {
             "magic": MAGIC,
             "version": VERSION,
@@ -171,7 +171,7 @@ def decode_head(data: bytes) -> tuple[Head, int]:
     if found.kind != KIND_SEGMENT:
         raise StorageError("it does not begin with a segment record")
     try:
-        values: Any = unpackb(data[HEADER_SIZE : found.length])
+        values: Any = serialization.unpackb(data[HEADER_SIZE : found.length])
         if values["magic"] != MAGIC:
             raise StorageError("it is not a log of this program")
         if values["version"] != VERSION:

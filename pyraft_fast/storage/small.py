@@ -10,8 +10,9 @@ import contextlib
 import os
 from typing import Any, Final
 
-from pyraft_fast._entry import crc32c, packb, unpackb
+from pyraft_fast._entry import crc32c
 from pyraft_fast.errors import RaftException
+from pyraft_fast.serialization import packb, unpackb
 from pyraft_fast.storage.disk import OS_DISK, Disk, read_exactly, write_all
 from pyraft_fast.storage.names import TEMPORARY
 

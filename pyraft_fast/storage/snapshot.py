@@ -33,9 +33,7 @@ from pyraft_fast._entry import (
     Items,
     crc32c,
     header,
-    packb,
     seal,
-    unpackb,
     verify,
 )
 from pyraft_fast.errors import (
@@ -47,6 +45,7 @@ from pyraft_fast.errors import (
     StorageError,
 )
 from pyraft_fast.limits import RECORD_BYTES_MAX, SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_KEPT
+from pyraft_fast.serialization import convert, packb, unpackb
 from pyraft_fast.storage import names
 from pyraft_fast.storage.disk import OS_DISK, Disk, failed, read_exactly, too_new, write_all
 from pyraft_fast.storage.parts import Item as Item
@@ -506,10 +505,8 @@ def _decode_meta(path: str, record: bytes) -> Meta:
         if values["version"] not in (VERSION, VERSION_AGREED):
             raise NewerFile(f"its format {values['version']} is not known to this program")
         sessions = {origin: (start, batch) for origin, start, batch in values["sessions"]}
-        values["sessions"] = sessions
-        values["digests"] = tuple(int(word) for word in values.get("digests", ()))
-        values["agreement"] = bytes(values.get("agreement", b""))
-        return Meta(**{name: values[name] for name in Meta._fields})
+        values = {**Meta._field_defaults, **values, "sessions": sessions}
+        return convert([values[name] for name in Meta._fields], Meta, "a field")
     except NewerFile as error:
         raise too_new(path, error) from error
     except (StorageError, ProtocolError, KeyError, TypeError, ValueError) as error:

@@ -16,9 +16,9 @@ from collections.abc import Iterator
 from multiprocessing.connection import Connection
 from typing import Any, Final
 
-from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import RaftException
 from pyraft_fast.replay.showing import Held
+from pyraft_fast.serialization import packb, unpackb
 from pyraft_fast.storage.parts import hashable
 from pyraft_fast.testing.entries import Entries
 from pyraft_fast.testing.history import Done

@@ -10,12 +10,12 @@ import re
 from contextlib import nullcontext
 from typing import Any, Final, NamedTuple
 
-from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import HandlerError, RaftException
 from pyraft_fast.machines.guard import ImpureWrite, guarding
 from pyraft_fast.replay.showing import TEXT, Held, held_by, pack_value
 from pyraft_fast.replay.touching import Touching
 from pyraft_fast.replay.watching import Function
+from pyraft_fast.serialization import packb, unpackb
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
 from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.data.agreement import unpinned

@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 import random
+from typing import Any
 
 import pytest
+from msgspec.structs import asdict
 
 from pyraft_fast import _entry
 from pyraft_fast._wire import FIRST_FRAME_BYTES_MAX, FrameReader, encode_frame, read_entries
-from pyraft_fast.consensus.frames import Fields, FrameType
+from pyraft_fast.consensus import frames
+from pyraft_fast.consensus.frames import FrameType
+from pyraft_fast.consensus.joining import Answer
+from pyraft_fast.consensus.snapshots import Offer
 from pyraft_fast.errors import ProtocolError
+from pyraft_fast.serialization import convert
 from tests.twins.wire_twin import PREFIX
 
 HEADER = {"nid": "n1", "term": 7, "raw": b"\x00\xff", "list": [1, "two", None]}
@@ -127,12 +133,57 @@ def test_too_many_records_are_refused() -> None:
         read_entries(make_record(5) * 3, 2)
 
 
-@pytest.mark.parametrize("value", [-1, True, "7", None, 2**64, 1.0])
-def test_numbers_are_checked(value: object) -> None:
-    with pytest.raises(ProtocolError, match="bad term"):
-        Fields({"term": value}, "a test").number("term")
+# Headers as every release sends them. Fields that only later releases send are left out.
+HEADERS: list[tuple[Any, dict[str, Any]]] = [
+    (frames.Prove, {"version": 1, "nonce": bytes(32)}),
+    (frames.Challenge, {"nonce": b""}),
+    (frames.Proof, {"cluster": 2**64 - 1, "nid": "\udcff", "to": "", "code": bytes(32)}),
+    (frames.Refusal, {"code": "node", "reason": "why"}),
+    (frames.Request, {"version": 1, "op": "PROBE", "args": {}}),
+    (frames.Invitation, {"addr": "a:1"}),
+    (frames.TransferArgs, {"cluster": 1, "nid": "2"}),
+    (frames.JoinArgs, {"cluster": 1, "nid": "2", "addr": "a:1", "incarnation": 2**32 - 1}),
+    (frames.ChangeArgs, {"cluster": 1, "op": "add", "nid": "2", "addr": "", "incarnation": 0}),
+    (frames.Forward, {"origin": 1, "start": 2**40 - 1, "batch": 2**48 - 1, "count": 1, "crc": 7}),
+    (frames.SnapshotWanted, {"index": 5}),
+    (frames.SnapshotChunk, {"index": 5, "term": 1, "offset": 2**63 - 1, "crc": 7}),
+    (frames.SnapshotAck, {"index": 5, "term": 1, "offset": 0, "state": "more"}),
+    (frames.Digests, {"note": b"note"}),
+    (Offer, {"index": 5, "term": 1, "time_ms": 9, "total_bytes": 10, "membership": b""}),
+    (Answer, {"nid": "1", "addr": "a:1", "incarnation": 3, "cluster": 0, "loads": False,
+              "removed": False, "listing": ("1", "2"), "leader_addr": ""}),
+]  # fmt: skip
+WRONG: dict[type, list[object]] = {
+    int: [-1, True, "7", 1.0],
+    bool: [1, "true"],
+    str: [b"a", 1, "x" * 4097],
+    bytes: ["YQ==", 1],
+    dict: [[], {1: 2}],
+    tuple: ["1", [1], ["1"] * 257],
+}
 
 
-def test_header_must_be_a_map() -> None:
-    with pytest.raises(ProtocolError):
-        Fields([1, 2], "a test")
+@pytest.mark.parametrize(("layout", "header"), HEADERS)
+def test_headers_of_older_and_newer_releases_are_read(layout: Any, header: dict[str, Any]) -> None:
+    for sent in (header, {**header, "later": [1]}):
+        assert header.items() <= asdict(convert(sent, layout, "a header")).items()
+
+
+@pytest.mark.parametrize(("layout", "header"), HEADERS)
+def test_a_bad_or_missing_field_is_refused_by_name(layout: Any, header: dict[str, Any]) -> None:
+    for name, good in header.items():
+        without = {other: value for other, value in header.items() if other != name}
+        for sent in (without, *({**header, name: bad} for bad in [None, *WRONG[type(good)]])):
+            with pytest.raises(ProtocolError, match=f"a header is malformed.*{name}"):
+                convert(sent, layout, "a header")
+    for sent in (None, [*header.values()], {**header, "\udcff": 1}):
+        with pytest.raises(ProtocolError):
+            convert(sent, layout, "a header")
+
+
+@pytest.mark.parametrize("name", ["origin", "start", "batch", "count"])
+def test_a_forwarded_number_must_fit_its_record(name: str) -> None:
+    header = {"origin": 2**32 - 1, "start": 2**40 - 1, "batch": 2**48 - 1, "count": 2**32 - 1}
+    convert({**header, "crc": 0}, frames.Forward, "a header")
+    with pytest.raises(ProtocolError, match=name):
+        convert({**header, "crc": 0, name: header[name] + 1}, frames.Forward, "a header")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import permutations
 
 import pytest
+from msgspec.structs import replace
 
 from pyraft_fast.consensus.identity import (
     REFUSED_CLUSTER,
@@ -24,7 +25,7 @@ NODES = ("n1", "n2", "n3")
 
 def make_answer(nid: str, cluster: int = 0, **changes: object) -> Answer:
     fresh = Answer(nid, f"{nid}:5000", ord(nid[-1]), cluster, False, False, (), "")
-    return fresh._replace(**changes)
+    return replace(fresh, **changes)
 
 
 def listed(me: str, **others: Answer | None) -> dict[str, Answer | None]:

@@ -13,7 +13,7 @@ from pyraft_fast.consensus import announcing, outgoing, outlet
 from pyraft_fast.consensus.dialing import Unreachable, ask, look_up
 from pyraft_fast.consensus.frames import FrameType
 from pyraft_fast.consensus.identity import Hello, Identity
-from pyraft_fast.consensus.joining import Found, Join
+from pyraft_fast.consensus.joining import Answer, Found, Join
 from pyraft_fast.errors import MembershipError, StartError, TryAgain
 from tests.consensus.hosts import (
     WAIT_SECONDS,
@@ -299,9 +299,7 @@ def test_a_refused_joiner_stops_with_the_reason() -> None:
             if op == "JOIN":
                 raise MembershipError("node id n2 is taken by elsewhere:1")
             me = one.identity
-            return joiner.answer()._replace(
-                nid=me.nid, addr=me.addr, incarnation=me.incarnation, cluster=5
-            ).value()  # fmt: skip
+            return Answer(me.nid, me.addr, me.incarnation, 5, False, False, (), "").value()
 
         one.answers = refuse
         with pytest.raises(StartError, match="taken by elsewhere"):

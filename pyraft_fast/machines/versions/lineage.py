@@ -6,7 +6,6 @@ import ast
 from functools import cached_property
 from typing import Any
 
-from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, TryAgain
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import VERSION, Method, shape_of
@@ -22,6 +21,7 @@ from pyraft_fast.machines.versions.schema import (
     relabelings,
     schema_of,
 )
+from pyraft_fast.serialization import packb, unpackb
 from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL, MACHINES, MACHINES_LEVEL, Meaning
 from pyraft_fast.worker.fingerprint import fingerprint, module_tree
 from pyraft_fast.worker.upgrading import MIGRATE
@@ -199,7 +199,7 @@ class Lineage:
             fields = release.machine._fields
             found["labels"], found["complete"] = release.labels, sorted(self._complete(release))
             found["defaults"] = {
-                name: bytes(packb(fields.forms[name].completed(stored)))
+                name: packb(fields.forms[name].completed(stored))
                 for name, stored in fields.defaults.items()
             }
         return found

@@ -15,9 +15,11 @@ from collections.abc import Iterable
 from itertools import takewhile
 from typing import Final, NamedTuple
 
-from pyraft_fast._entry import packb, unpackb
+from msgspec import Struct
+
 from pyraft_fast._quorum import commit_index
 from pyraft_fast.errors import ProtocolError
+from pyraft_fast.serialization import Unsigned, convert, packb, unpackb
 from pyraft_fast.serving.divergence.running_digest import (
     ALL,
     ENTRIES_MAX,
@@ -63,6 +65,16 @@ class Answer(NamedTuple):
     commands: list[int]
 
 
+class _Head(Struct, array_like=True):
+    """The start of any note, whatever follows."""
+
+    kind: object
+    version: object
+
+
+_BODY: Final = tuple[Unsigned, Unsigned, list[Unsigned], list[Unsigned]]  # of a report or an answer
+
+
 def encode(note: Report | Ask | Answer) -> bytes:
     """A note as bytes; msgpack."""
     if isinstance(note, Report):
@@ -80,39 +92,25 @@ def decode(data: bytes) -> Report | Ask | Answer | None:
 
     Raises ProtocolError for anything malformed.
     """
-    fields = unpackb(data)
+    fields, what = unpackb(data), "a note about digests"
+    head = convert(fields, _Head, what)
+    if head.version != VERSION:
+        return None
+    if head.kind == ASK:
+        return Ask(*convert(fields[2:4], tuple[Unsigned, Unsigned], what))
+    low, high, first, second = convert(fields[2:6], _BODY, what)
     try:
-        kind, version, first, second, *rest = fields
-        if version != VERSION:
-            return None
-        low, high = _number(first), _number(second)
-        if kind == REPORT:
-            sums, pairs = _words(rest[0]), _pairs(rest[1])
-            every = Sum(sums[2], sums[3]) if len(sums) == 4 else None
-            return Report(MODES[low], high, Sum(sums[0], sums[1]), every, pairs)
-        if kind == ASK:
-            return Ask(low, high)
-        if kind == ANSWER:
-            return Answer(low, high, _pairs(rest[0]), _words(rest[1]))
-    except (TypeError, ValueError, IndexError) as error:
-        raise ProtocolError(f"a note about digests is malformed: {error}") from error
-    raise ProtocolError(f"a note about digests of kind {kind!r:.40}")
+        if head.kind == REPORT:
+            every = Sum(first[2], first[3]) if len(first) == 4 else None
+            return Report(MODES[low], high, Sum(first[0], first[1]), every, _pairs(second))
+        if head.kind == ANSWER:
+            return Answer(low, high, _pairs(first), second)
+    except (ValueError, IndexError) as error:
+        raise ProtocolError(f"{what} is malformed: {error}") from error
+    raise ProtocolError(f"{what} of kind {head.kind!r:.40}")
 
 
-def _number(value: object) -> int:
-    if type(value) is not int or not 0 <= value <= WORD:
-        raise ValueError(f"{value!r:.40} is not a 64-bit number")
-    return value
-
-
-def _words(value: object) -> list[int]:
-    if not isinstance(value, list):
-        raise TypeError("no list of numbers")
-    return [_number(word) for word in value]
-
-
-def _pairs(value: object) -> list[tuple[int, int]]:
-    words = _words(value)
+def _pairs(words: list[int]) -> list[tuple[int, int]]:
     return list(zip(words[::2], words[1::2], strict=True))
 
 

@@ -6,10 +6,9 @@ incarnations, bootstrap]` in msgpack.
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-from pyraft_fast._entry import unpackb
-from pyraft_fast.errors import ProtocolError
+from pyraft_fast.serialization import convert, unpackb
 
 
 class Member(NamedTuple):
@@ -30,14 +29,11 @@ class Members(NamedTuple):
 
 
 NOBODY = Members(0, (), ())
+_LAYOUT: Final = tuple[int, tuple[Member, ...], tuple[int, ...], object]
 
 
 def read_members(payload: bytes) -> Members:
     """Decode a membership payload, which may be empty. Raises ProtocolError if it is malformed."""
     if not payload:
         return NOBODY
-    try:
-        cluster, members, removed, _ = unpackb(payload)
-        return Members(cluster, tuple(Member(*member) for member in members), tuple(removed))
-    except (TypeError, ValueError) as error:
-        raise ProtocolError(f"a membership entry is malformed: {error}") from error
+    return Members(*convert(unpackb(payload), _LAYOUT, "a membership entry")[:3])

@@ -12,12 +12,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import Final, NamedTuple, TypeAlias
+from typing import Annotated, Final, NamedTuple, TypeAlias
 
-from pyraft_fast._entry import packb, unpackb
-from pyraft_fast.errors import ProtocolError
+from msgspec import Meta, Struct, field
+
+from pyraft_fast.serialization import convert, packb, unpackb
 from pyraft_fast.serving.replica.fill import Fill
-from pyraft_fast.worker.data.agreement import MACHINES_LEVEL, Lacking, Meaning, read_value
+from pyraft_fast.worker.data.agreement import MACHINES_LEVEL, Lacking, Meaning
 from pyraft_fast.worker.upgrading import Note, Offer
 
 # These notes share a channel with those of `digests`. Release 0.1 ignores version 2.
@@ -45,6 +46,26 @@ class Program(NamedTuple):
 LEGACY: Final = Program(1, {})  # a node whose release does not announce its program
 
 
+class _Class(Struct, array_like=True):
+    """One class of a machine in a note."""
+
+    version: int
+    code: int
+    is_usable: bool
+
+
+class _Body(Struct, array_like=True):
+    """A note after its kind and version. Older releases send fewer fields, and newer ones more."""
+
+    level: int
+    shift_ms: int | None
+    offers: dict[str, Annotated[list[tuple[int, int, bool]], Meta(min_length=1)]]
+    is_full: bool = False
+    permille: int = 0
+    machines: dict[str, tuple[_Class, ...]] = field(default_factory=dict)
+    reaches: tuple[int, ...] = ()
+
+
 def encode(program: Program) -> bytes:
     """A program as a note for other nodes."""
     offers = {name: [list(one[:3]) for one in offer] for name, offer in program.offers.items()}
@@ -54,7 +75,7 @@ def encode(program: Program) -> bytes:
     }
     reaches = [one.reach for offer in program.offers.values() for one in offer]
     facts = [program.level, program.shift_ms, offers, *program.memory, machines, reaches]
-    return bytes(packb([PROGRAM_NOTE, NOTE_VERSION, *facts]))
+    return packb([PROGRAM_NOTE, NOTE_VERSION, *facts])
 
 
 def decode(note: bytes) -> Program | None:
@@ -62,24 +83,17 @@ def decode(note: bytes) -> Program | None:
     fields = unpackb(note)
     if not isinstance(fields, list) or fields[:2] != [PROGRAM_NOTE, NOTE_VERSION]:
         return None
-    try:
-        _, _, level, shift_ms, offers, *fill = fields
-        is_full, permille, *more = fill or Fill()
-        machines = {
-            str(name): {int(one): Offer(int(code), bool(fits)) for one, code, fits, *_ in known}
-            for name, known in (more[0] if more else {}).items()
-        }
-        read: dict[str, tuple[Meaning, ...]] = {}
-        reaches = iter(more[1] if len(more) > 1 else ())
-        for name, offer in offers.items():
-            meanings = tuple(read_value([*one, next(reaches, 0)]) for one in offer)
-            if not meanings or not all(isinstance(one, Meaning) for one in meanings):
-                raise ValueError("an offer without versions")
-            read[str(name)] = meanings  # type: ignore[assignment]
-        shift_ms = None if shift_ms is None else int(shift_ms)
-        return Program(int(level), read, shift_ms, Fill(bool(is_full), int(permille)), machines)
-    except (TypeError, ValueError, AttributeError) as error:
-        raise ProtocolError(f"a note about a program is malformed: {error}") from error
+    body = convert(fields[2:], _Body, "a note about a program")
+    reaches = iter(body.reaches)
+    offers = {
+        name: tuple(Meaning(*one, next(reaches, 0)) for one in offer)
+        for name, offer in body.offers.items()
+    }
+    machines = {
+        name: {one.version: Offer(one.code, one.is_usable) for one in known}
+        for name, known in body.machines.items()
+    }
+    return Program(body.level, offers, body.shift_ms, Fill(body.is_full, body.permille), machines)
 
 
 def can(offer: tuple[Meaning, ...], wanted: Meaning) -> bool:

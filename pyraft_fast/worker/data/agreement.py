@@ -21,8 +21,8 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import ProtocolError
+from pyraft_fast.serialization import packb, unpackb
 
 LEVEL: Final = 4  # the highest level that this release supports
 # Entries that change the agreement carry this worker offset. Clients cannot send them: port + 1 is
@@ -81,7 +81,7 @@ class Agreement(NamedTuple):
     def encode(self) -> bytes:
         """For entries and snapshots."""
         commands = {name: plain_value(value) for name, value in sorted(self.commands.items())}
-        return bytes(packb([self.level, commands, self.shift_ms, self.index]))
+        return packb([self.level, commands, self.shift_ms, self.index])
 
 
 def read_agreement(data: bytes) -> Agreement:

@@ -10,12 +10,12 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable
 from itertools import count
-from typing import Any, Final, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple
 
-from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.future import Future
 from pyraft_fast.limits import DIGESTS_BYTES_MAX
+from pyraft_fast.serialization import convert, one_of, packb, unpackb
 from pyraft_fast.worker.notifications.channels import KINDS, Channels, Query
 
 LEVEL: Final = 3  # of nodes that answer
@@ -24,6 +24,8 @@ VERSION: Final = 2
 ANSWER_SECONDS: Final = 0.5
 PIECE_BYTES: Final = DIGESTS_BYTES_MAX - 64
 PIECES_MAX: Final = 1024
+_PIECE: Final = tuple[int, object, int, int, bytes]  # kind, version, number, count, data
+_QUESTION: Final = tuple[int, Annotated[str, one_of(KINDS)], str, list[str] | None]
 
 
 class Poll(NamedTuple):
@@ -65,37 +67,38 @@ class Census:
     def heard(self, nid: str, note: bytes) -> bool:
         """Take a note from another node; False if it is about something else."""
         try:
-            match unpackb(note):
-                case [int(kind), _, int(at), int(total), bytes(piece)] if kind in NOTES:
-                    pieces = self._pieces.pop(nid, []) if at else []
-                    if at == len(pieces) < PIECES_MAX:  # otherwise a piece was lost
-                        self._pieces[nid] = [*pieces, piece]
-                        if at + 1 == total:
-                            self._handle(nid, unpackb(b"".join(self._pieces.pop(nid))))
-                    return True
+            kind, _, at, total, piece = convert(unpackb(note), _PIECE, "a note")
+            if kind not in NOTES:
+                return False
+            pieces = self._pieces.pop(nid, []) if at else []
+            if at == len(pieces) < PIECES_MAX:  # otherwise a piece was lost
+                self._pieces[nid] = [*pieces, piece]
+                if at + 1 == total:
+                    self._handle(nid, kind, unpackb(b"".join(self._pieces.pop(nid))))
         except ProtocolError:
-            pass  # the next reader of notes reports it
-        return False
+            return False  # the next reader of notes takes it, or reports it
+        return True
 
-    def _handle(self, nid: str, message: Any) -> None:
-        match message:
-            case [int(number), str(kind), str(pattern), list() | None as names] if kind in KINDS:
-                counts = self._channels.count(Query(kind, pattern, names))
-                self._send_pieces(nid, ANSWER, [number, counts])
-            case [int(number), dict(counts)] if number in self._polls:
-                poll = self._polls[number]
-                if nid in poll.missing:
-                    poll.missing.remove(nid)
-                    poll.counts.update(counts)
-                if not poll.missing:
-                    self._finish(number)
+    def _handle(self, nid: str, kind: int, message: object) -> None:
+        if kind == QUESTION:
+            number, sort, pattern, names = convert(message, _QUESTION, "a question")
+            counts = self._channels.count(Query(sort, pattern, names))
+            self._send_pieces(nid, ANSWER, [number, counts])
+            return
+        number, counts = convert(message, tuple[int, dict[str, int]], "an answer")
+        poll = self._polls.get(number)
+        if poll is not None and nid in poll.missing:
+            poll.missing.remove(nid)
+            poll.counts.update(counts)
+            if not poll.missing:
+                self._finish(number)
 
     def _send_pieces(self, nid: str, kind: int, message: list[Any]) -> None:
-        data = bytes(packb(message))
+        data = packb(message)
         starts = range(0, len(data), PIECE_BYTES)
         for at, start in enumerate(starts):
             piece = data[start : start + PIECE_BYTES]
-            self._send(nid, bytes(packb([kind, VERSION, at, len(starts), piece])))
+            self._send(nid, packb([kind, VERSION, at, len(starts), piece]))
 
     def _finish(self, number: int) -> None:
         poll = self._polls.pop(number, None)
