@@ -107,9 +107,6 @@ CORE_STDLIB = {
 # Imports flow in one direction. These exceptions import a class only for type annotations, and are
 # listed with the reason.
 BACKWARDS: dict[str, tuple[set[str], str]] = {
-    "core.state": (
-        {"core.leases", "core.reads"}, "parts of the state, which look at the rest",
-    ),
     "serving.clients.connection": (
         {"serving.clients.connection_commands", "serving.clients.front",
          "serving.clients.monitoring",
@@ -119,9 +116,6 @@ BACKWARDS: dict[str, tuple[set[str], str]] = {
     ),
     "serving.process.service": (
         {"serving.process.stopping"}, "the steps of an end are those of the service",
-    ),
-    "consensus.driver": (
-        {"consensus.fetching", "consensus.room"}, "parts of the driver, which look at the rest",
     ),
     "worker.data.store": (
         {"worker.acl.users", "worker.notifications.changes", "worker.data.databases",

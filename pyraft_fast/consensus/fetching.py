@@ -8,21 +8,35 @@ publishing resumes after the snapshot.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from pyraft_fast._wire import encode_frame
 from pyraft_fast.consensus.frames import FrameType, SnapshotWanted
+from pyraft_fast.consensus.publish import Publisher, SnapshotPlace
+from pyraft_fast.consensus.snapshots import SnapshotFile, SnapshotSender
+from pyraft_fast.core.raft import Raft
 from pyraft_fast.errors import StorageError
 from pyraft_fast.serialization import convert
 
-if TYPE_CHECKING:
-    from pyraft_fast.consensus.driver import Driver
+
+class FetchingHost(Protocol):
+    """The parts of the driver that fetching needs."""
+
+    raft: Raft
+    publisher: Publisher
+    sender: SnapshotSender
+    snapshot: SnapshotFile | None
+
+    def snapshot_place(self) -> SnapshotPlace: ...
+    def send_frame(self, nid: str, frame: bytes) -> None: ...
+    def want_snapshot(self) -> None: ...
+    def wake(self) -> None: ...
 
 
 class Fetching:
     """This node's request for a snapshot, and other nodes' requests to it."""
 
-    def __init__(self, driver: Driver) -> None:
+    def __init__(self, driver: FetchingHost) -> None:
         self._driver = driver
         self._wanted = 0  # the index that the snapshot must include; 0 for none
         self._asked = 0  # attempts so far

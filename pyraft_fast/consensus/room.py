@@ -14,17 +14,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 from pyraft_fast.consensus.saying import ThrottledLog
+from pyraft_fast.consensus.snapshots import SnapshotFile
+from pyraft_fast.consensus.wal import Wal
+from pyraft_fast.core.raft import Raft
 from pyraft_fast.errors import RaftException, StorageError
 from pyraft_fast.limits import MIB, SNAPSHOTS_KEPT
 from pyraft_fast.storage import names
 from pyraft_fast.storage.disk import ENDLESS_BYTES, Disk
-
-if TYPE_CHECKING:
-    from pyraft_fast.consensus.driver import Driver
-    from pyraft_fast.consensus.wal import Wal
 
 TAIL_BYTES: Final = 64 * MIB  # log kept for lagging peers although a snapshot covers it
 TAIL_BYTES_MAX: Final = 1024 * MIB  # the same for live peers that need it
@@ -43,10 +42,24 @@ class Measured(NamedTuple):
     written: int
 
 
+class RoomHost(Protocol):
+    """The parts of the driver that can free space."""
+
+    raft: Raft
+    snapshot: SnapshotFile | None
+
+    @property
+    def is_published(self) -> bool: ...
+    def drop_old_files(self) -> None: ...
+    def want_snapshot(self) -> None: ...
+    def log(self, level: int, text: str) -> None: ...
+    def wake(self) -> None: ...
+
+
 class Room:
     """Checks the disk once a second and whenever the log runs out of space. Loop thread only."""
 
-    def __init__(self, driver: Driver, wal: Wal, folder: str, nid: str, disk: Disk) -> None:
+    def __init__(self, driver: RoomHost, wal: Wal, folder: str, nid: str, disk: Disk) -> None:
         self._driver = driver
         self._disk = disk
         self._wal = wal

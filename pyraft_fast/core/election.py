@@ -15,6 +15,7 @@ from __future__ import annotations
 from pyraft_fast._entry import KIND_NOOP
 from pyraft_fast._quorum import vote_result
 from pyraft_fast.core import replication
+from pyraft_fast.core.base import compose
 from pyraft_fast.core.entry import Entry
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.state import State
@@ -123,18 +124,16 @@ def _vote_requests(
     raft: State, kind: MessageKind, term: int, flag: bool, context: int
 ) -> list[Message]:
     return [
-        Message(
+        compose(
+            raft,
             kind,
-            raft.nid,
             member.nid,
-            term,
+            member.incarnation,
+            term=term,
             index=raft.log.last,
             log_term=raft.log.last_term,
             flag=flag,
             context=context,
-            clock_ms=raft.clock_ms,
-            incarnation=raft.incarnation,
-            to_incarnation=member.incarnation,
         )
         for member in raft.log.membership.voters
         if member.nid != raft.nid
@@ -170,16 +169,7 @@ def _become_leader(raft: State) -> None:
 
 
 def _answer(raft: State, message: Message, kind: MessageKind, term: int, flag: bool) -> Message:
-    return Message(
-        kind,
-        raft.nid,
-        message.sender,
-        term,
-        flag=flag,
-        clock_ms=raft.clock_ms,
-        incarnation=raft.incarnation,
-        to_incarnation=message.incarnation,
-    )
+    return compose(raft, kind, message.sender, message.incarnation, term=term, flag=flag)
 
 
 def on_prevote(raft: State, message: Message) -> None:

@@ -8,6 +8,7 @@ leaders in one term stops.
 from __future__ import annotations
 
 from pyraft_fast.core import committed, removal
+from pyraft_fast.core.base import compose
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.state import State
 from pyraft_fast.core.work import Role, SnapshotState
@@ -71,21 +72,14 @@ def _merge_entries(raft: State, message: Message) -> None:
 
 def _accept_append(raft: State, nid: str, incarnation: int, index: int) -> None:
     raft.send_after_sync.append(
-        Message(
+        compose(
+            raft,
             MessageKind.APPEND_REPLY,
-            raft.nid,
             nid,
-            raft.term,
-            index,
-            0,
-            0,
-            True,
-            raft.attends,
-            0,
-            raft.clock_ms,
-            (),
-            raft.incarnation,
             incarnation,
+            index=index,
+            flag=True,
+            hint=int(raft.attends),
         )
     )
 
@@ -94,17 +88,14 @@ def _reject_append(raft: State, message: Message) -> None:
     log = raft.log
     hint = log.find_agreement(message.index - 1, message.log_term, log.commit)
     raft.send_now.append(
-        Message(
+        compose(
+            raft,
             MessageKind.APPEND_REPLY,
-            raft.nid,
             message.sender,
-            raft.term,
+            message.incarnation,
             index=message.index,
             log_term=max(log.term(hint), 0),
             hint=hint,
-            clock_ms=raft.clock_ms,
-            incarnation=raft.incarnation,
-            to_incarnation=message.incarnation,
         )
     )
 
@@ -118,17 +109,14 @@ def on_heartbeat(raft: State, message: Message) -> None:
         raft.commit_to(commit)
     if message.flag:
         raft.send_now.append(
-            Message(
+            compose(
+                raft,
                 MessageKind.HEARTBEAT_REPLY,
-                raft.nid,
                 message.sender,
-                raft.term,
+                message.incarnation,
                 index=raft.log.last,
                 hint=message.hint,
                 context=message.context,
-                clock_ms=raft.clock_ms,
-                incarnation=raft.incarnation,
-                to_incarnation=message.incarnation,
             )
         )
 

@@ -36,14 +36,12 @@ anything leaves the node that reveals a later commit, a vote, a transfer or a ne
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from pyraft_fast._quorum import commit_index
+from pyraft_fast.core.base import BaseState
 from pyraft_fast.core.messages import Message
 from pyraft_fast.core.work import Config, Role
-
-if TYPE_CHECKING:
-    from pyraft_fast.core.state import State
 
 TICK_LATE_MS: Final = 2  # timers have a resolution of a millisecond
 
@@ -78,7 +76,7 @@ class Lease:
         self.given_up = 0
         self._valid_after_ms = 0
 
-    def until_ms(self, raft: State) -> int:
+    def until_ms(self, raft: BaseState) -> int:
         """When the lease expires on the steady clock, or 0 if there is none.
 
         Until then no other node can lead, and this node knows all committed entries.
@@ -92,7 +90,7 @@ class Lease:
         since_ms = commit_index(answered)
         return since_ms + self._lease_ms if since_ms > self._valid_after_ms else 0
 
-    def clock_ms(self, raft: State) -> int:
+    def clock_ms(self, raft: BaseState) -> int:
         """The cluster time that a majority has seen. No later leader can be behind it.
 
         The leader's own time would be unsafe: it can be ahead by the length of a lease, and the
@@ -102,7 +100,7 @@ class Lease:
         seen.append(raft.clock_ms)
         return int(commit_index(seen))
 
-    def give_up_transfer(self, raft: State) -> None:
+    def give_up_transfer(self, raft: BaseState) -> None:
         """Record that a transfer ended without a new term, as far as this leader knows."""
         self.given_up += 1
         self.promise(raft.term, self.given_up)
@@ -115,13 +113,13 @@ class Lease:
         if (term, given_up) > self._promised:
             self._promised = (term, given_up)
 
-    def hold_ms(self, raft: State) -> int:
+    def hold_ms(self, raft: BaseState) -> int:
         """How much longer a follower that has just started refuses to vote or to campaign."""
         if raft.role is Role.LEADER:
             return 0
         return max(0, self.vote_hold - raft.ticks) * raft.config.tick_ms
 
-    def forbids_vote(self, raft: State, message: Message) -> bool:
+    def forbids_vote(self, raft: BaseState, message: Message) -> bool:
         """Whether a promise keeps this node from granting this PREVOTE or VOTE."""
         if raft.ticks < self.vote_hold:
             return True
@@ -133,17 +131,17 @@ class Lease:
         # In a transfer, the leader that chose the candidate led the previous term.
         return not message.flag or (message.term - 1, message.context) < self._promised
 
-    def forbids_campaign(self, raft: State, message: Message) -> bool:
+    def forbids_campaign(self, raft: BaseState, message: Message) -> bool:
         """Whether to ignore this TIMEOUT_NOW, because voting for ourselves breaks a promise."""
         is_stale = (message.term, message.context) < self._promised
         return is_stale or raft.ticks < self.vote_hold
 
-    def release(self, raft: State, message: Message) -> None:
+    def release(self, raft: BaseState, message: Message) -> None:
         """Drop the promise if the leader it was made to asks for a vote in a newer term."""
         if raft.role is not Role.LEADER and _is_own_leader(raft, message):
             self.heard_tick = raft.ticks - raft.config.election_ticks_min
 
 
-def _is_own_leader(raft: State, message: Message) -> bool:
+def _is_own_leader(raft: BaseState, message: Message) -> bool:
     """Whether the request is from our leader, which has then stepped down and holds no lease."""
     return raft.leader == message.sender and raft.known.get(raft.leader) == message.incarnation

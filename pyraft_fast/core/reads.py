@@ -14,14 +14,13 @@ forgotten and none is answered by a deposed leader.
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from pyraft_fast._quorum import commit_index
+from pyraft_fast.core.base import BaseState, compose
+from pyraft_fast.core.leases import Lease
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.work import ReadState, Role
-
-if TYPE_CHECKING:
-    from pyraft_fast.core.state import State
 
 ROUNDS_MAX: Final = 4  # in flight at once; further reads wait for the next round
 
@@ -58,7 +57,7 @@ class _Bundle(NamedTuple):
     contexts: list[int]
 
 
-def _cap_at_next_entry(raft: State, clock_ms: int) -> int:
+def _cap_at_next_entry(raft: BaseState, clock_ms: int) -> int:
     """Cap the time of a read at the timestamp of the first uncommitted entry.
 
     Suppose a key expires at 100, and that entry is a PERSIST stamped 99. A read at 101 would see
@@ -74,6 +73,7 @@ class Reads:
     __slots__ = (
         "_bundle_number",
         "_bundles",
+        "_lease",
         "_rounds",
         "_unconfirmed_ms",
         "by_lease",
@@ -84,7 +84,8 @@ class Reads:
         "waiting",
     )
 
-    def __init__(self, first_bundle: int) -> None:
+    def __init__(self, lease: Lease, first_bundle: int) -> None:
+        self._lease = lease
         self.waiting: list[tuple[str, int, int]] = []
         self.by_lease: list[tuple[str, int, int]] = []  # like `waiting`, but a lease is enough
         self.done: list[ReadState] = []
@@ -98,7 +99,7 @@ class Reads:
 
     # Leading
 
-    def answer_by_lease(self, raft: State) -> None:
+    def answer_by_lease(self, raft: BaseState) -> None:
         """Answer lease reads at once, or queue them for a round if there is no valid lease."""
         asks, self.by_lease = self.by_lease, []
         shown = self.by_lease_now(raft)
@@ -107,21 +108,21 @@ class Reads:
         else:
             self.waiting += asks
 
-    def by_lease_now(self, raft: State) -> PublishedLease:
+    def by_lease_now(self, raft: BaseState) -> PublishedLease:
         """The current lease, which allows reads at the commit index until it expires."""
-        until_ms = raft.lease.until_ms(raft) if raft.role is Role.LEADER else 0
+        until_ms = self._lease.until_ms(raft) if raft.role is Role.LEADER else 0
         commit = raft.log.commit
         newest = raft.log.read(commit, commit + 1, 1) if until_ms else ()
         if not newest:
             return NO_LEASE
-        clock_ms = max(self.clock_ms, newest[0].time_ms, raft.lease.clock_ms(raft))
+        clock_ms = max(self.clock_ms, newest[0].time_ms, self._lease.clock_ms(raft))
         if clock_ms < self._unconfirmed_ms:
             return NO_LEASE  # it could show a key that a follower's read has seen expire
         clock_ms = _cap_at_next_entry(raft, clock_ms)
         self.clock_ms = max(self.clock_ms, clock_ms)
         return PublishedLease(commit, clock_ms, until_ms, not raft.voting_peers)
 
-    def answer_voters(self, raft: State) -> None:
+    def answer_voters(self, raft: BaseState) -> None:
         """Answer without a round each follower that makes a majority with this leader.
 
         The follower was in this term when it asked, after its reads began, and the leader still is.
@@ -140,7 +141,7 @@ class Reads:
             done = _Round(self.number, raft.log.commit, clock_ms, [])
             self._answer(raft, nid, incarnation, context, done)
 
-    def begin_round(self, raft: State) -> bool:
+    def begin_round(self, raft: BaseState) -> bool:
         """Start a round for the waiting reads. Returns whether peers must confirm it."""
         if raft.log.commit < raft.term_start or len(self._rounds) >= ROUNDS_MAX:
             return False
@@ -153,7 +154,7 @@ class Reads:
         self.confirm(raft)
         return False
 
-    def confirm(self, raft: State) -> None:
+    def confirm(self, raft: BaseState) -> None:
         """Answer the rounds that a majority has confirmed."""
         if not self._rounds:
             return
@@ -164,7 +165,7 @@ class Reads:
         while self._rounds and self._rounds[0].number <= upto:
             self._finish(raft, self._rounds.popleft())
 
-    def _finish(self, raft: State, done: _Round) -> None:
+    def _finish(self, raft: BaseState, done: _Round) -> None:
         self.clock_ms = max(self.clock_ms, done.clock_ms)
         for nid, incarnation, context in done.asks:
             if nid:
@@ -173,36 +174,34 @@ class Reads:
                 self.done.append(ReadState(context, done.commit, done.clock_ms))
 
     def _answer(
-        self, raft: State, nid: str, incarnation: int, context: int, done: _Round | None
+        self, raft: BaseState, nid: str, incarnation: int, context: int, done: _Round | None
     ) -> None:
         peer = raft.progress.get(nid)
         if done and peer is not None:
             peer.awaits = max(peer.awaits, done.commit)
         raft.send_now.append(
-            Message(
+            compose(
+                raft,
                 MessageKind.READ_REPLY,
-                raft.nid,
                 nid,
-                raft.term,
+                incarnation,
                 index=done.commit if done else 0,
                 flag=done is not None,
                 context=context,
                 clock_ms=done.clock_ms if done else raft.clock_ms,
-                incarnation=raft.incarnation,
-                to_incarnation=incarnation,
             )
         )
 
     # Following
 
-    def ask_leader(self, raft: State) -> None:
+    def ask_leader(self, raft: BaseState) -> None:
         """Send the waiting reads to the leader, one bundle per kind. Without one, they fail."""
         asks, self.waiting = self.waiting, []
         self._ask(raft, asks, by_lease=False)
         asks, self.by_lease = self.by_lease, []
         self._ask(raft, asks, by_lease=True)
 
-    def _ask(self, raft: State, asks: list[tuple[str, int, int]], by_lease: bool) -> None:
+    def _ask(self, raft: BaseState, asks: list[tuple[str, int, int]], by_lease: bool) -> None:
         contexts = [context for nid, _, context in asks if not nid]
         if not contexts:
             return
@@ -212,16 +211,13 @@ class Reads:
         self._bundle_number += 1
         self._bundles[self._bundle_number] = _Bundle(raft.ticks, contexts)
         raft.send_now.append(
-            Message(
+            compose(
+                raft,
                 MessageKind.READ,
-                raft.nid,
                 raft.leader,
-                raft.term,
+                raft.known.get(raft.leader, 0),
                 flag=by_lease,
                 context=self._bundle_number,
-                clock_ms=raft.clock_ms,
-                incarnation=raft.incarnation,
-                to_incarnation=raft.known.get(raft.leader, 0),
             )
         )
 
@@ -246,11 +242,11 @@ class Reads:
 
     # Any role
 
-    def refuse(self, raft: State, message: Message) -> None:
+    def refuse(self, raft: BaseState, message: Message) -> None:
         """Refuse a READ because this node is not the leader."""
         self._answer(raft, message.sender, message.incarnation, message.context, None)
 
-    def fail_all(self, raft: State) -> None:
+    def fail_all(self, raft: BaseState) -> None:
         """Fail all reads after a change of leader, except local ones that have not started."""
         asks = [ask for done in self._rounds for ask in done.asks]
         asks += [ask for ask in self.waiting + self.by_lease if ask[0]]

@@ -6,6 +6,7 @@ any node that knows of the committed removal answers its messages with REMOVED.
 
 from __future__ import annotations
 
+from pyraft_fast.core.base import compose
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.state import State
 from pyraft_fast.core.work import Role
@@ -31,14 +32,4 @@ def _leave(raft: State) -> None:
 
 def tell_removed(raft: State, nid: str, incarnation: int) -> None:
     """Tell a node that it was removed."""
-    raft.send_now.append(
-        Message(
-            MessageKind.REMOVED,
-            raft.nid,
-            nid,
-            raft.term,
-            clock_ms=raft.clock_ms,
-            incarnation=raft.incarnation,
-            to_incarnation=incarnation,
-        )
-    )
+    raft.send_now.append(compose(raft, MessageKind.REMOVED, nid, incarnation))

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from pyraft_fast._quorum import commit_index
 from pyraft_fast.core import transfer
+from pyraft_fast.core.base import compose
 from pyraft_fast.core.log import UNKNOWN
 from pyraft_fast.core.membership import OBSERVER
 from pyraft_fast.core.messages import Message, MessageKind
@@ -152,21 +153,15 @@ def _send_append(raft: State, peer: Progress, bytes_max: int) -> bool:
             peer.sent(last, size)
     peer.commit_sent = log.commit if log.commit < last else last
     raft.send_now.append(
-        Message(
+        compose(
+            raft,
             MessageKind.APPEND,
-            raft.nid,
             peer.nid,
-            raft.term,
-            previous,
-            term,
-            log.commit,
-            False,
-            0,
-            0,
-            raft.clock_ms,
-            entries,
-            raft.incarnation,
             peer.incarnation,
+            index=previous,
+            log_term=term,
+            commit=log.commit,
+            entries=entries,
         )
     )
     return True
@@ -181,21 +176,16 @@ def send_heartbeat(raft: State, peer: Progress, must_answer: bool) -> None:
     commit = min(peer.match, raft.log.commit) if peer.state == REPLICATE else 0
     peer.commit_sent = commit
     raft.send_now.append(
-        Message(
+        compose(
+            raft,
             MessageKind.HEARTBEAT,
-            raft.nid,
             peer.nid,
-            raft.term,
-            raft.lease.given_up,
-            0,
-            commit,
-            must_answer,
-            raft.steady_ms,
-            raft.reads.number,
-            raft.clock_ms,
-            (),
-            raft.incarnation,
             peer.incarnation,
+            index=raft.lease.given_up,
+            commit=commit,
+            flag=must_answer,
+            hint=raft.steady_ms,
+            context=raft.reads.number,
         )
     )
 

@@ -11,11 +11,11 @@ from random import Random
 from typing import Final
 
 from pyraft_fast.compiled import mypyc_attr
+from pyraft_fast.core.base import BaseState
 from pyraft_fast.core.leases import Lease
 from pyraft_fast.core.log import RaftLog
 from pyraft_fast.core.membership import Membership
 from pyraft_fast.core.messages import Message
-from pyraft_fast.core.progress import Progress
 from pyraft_fast.core.reads import Reads
 from pyraft_fast.core.work import Config, HardState, Role, SnapshotState
 from pyraft_fast.errors import broken, check
@@ -36,7 +36,7 @@ LEGAL: Final = frozenset(
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
-class State:
+class State(BaseState):
     """The fields that the rules work on. See `Raft` for the arguments."""
 
     __slots__ = (
@@ -45,36 +45,19 @@ class State:
         "_is_saved",
         "_snapshot",
         "attends",
-        "clock_ms",
-        "config",
         "election_elapsed",
         "election_timeout",
         "heartbeat_elapsed",
-        "incarnation",
         "is_term_durable",
-        "is_voter",
-        "known",
-        "leader",
         "lease",
-        "log",
-        "nid",
-        "progress",
         "reads",
         "ready",
         "rng",
-        "role",
         "send_after_sync",
-        "send_now",
-        "steady_ms",
         "tells_commit",
-        "term",
-        "term_start",
-        "ticks",
         "transfer_elapsed",
-        "transferee",
         "vote",
         "votes",
-        "voting_peers",
         "wants_snapshot",
     )
 
@@ -89,40 +72,24 @@ class State:
     ) -> None:
         check(1 <= config.heartbeat_ticks < config.election_ticks_min, "heartbeat ticks", config)
         check(config.election_ticks_min < config.election_ticks_max, "election ticks", config)
-        self.config = config
-        self.nid = config.nid
-        self.incarnation = config.incarnation
-        self.log = log
         self.rng = rng
         log.set_base_membership(membership)
         log.commit = max(log.commit, min(hard.commit, log.last))
         # The node may have stored a snapshot from a newer term, and crashed before saving the term.
         is_behind = log.last_term > hard.term
-        self.term = log.last_term if is_behind else hard.term
+        BaseState.__init__(self, config, log, log.last_term if is_behind else hard.term, clock_ms)
         self.vote = "" if is_behind else hard.vote
-        self.role = Role.FOLLOWER
-        self.leader = ""
-        self.clock_ms = max(clock_ms, log.newest_time_ms())
-        self.ticks = 0
-        self.steady_ms = 0
         self.lease = Lease(config)
         self.election_elapsed = 0
         self.election_timeout = 0
         self.heartbeat_elapsed = 0
         self.votes: dict[str, bool] = {}
-        self.is_voter = False
-        self.known: dict[str, int] = {}  # incarnation of each current member
-        self.progress: dict[str, Progress] = {}  # of each peer, while leading; see `update_peers`
-        self.voting_peers: list[Progress] = []
-        self.term_start = 0  # index of the first entry of the term this node leads
         self.is_term_durable = False
         self.attends = False  # this node wants to hear of each commit at once
         self.tells_commit = False  # set by a tick: send the commit index to all peers
-        self.transferee = ""
         self.transfer_elapsed = 0
         self.ready: dict[str, bool] = {}  # whether peers can serve clients, if they have said so
-        self.reads = Reads(rng.getrandbits(62))
-        self.send_now: list[Message] = []
+        self.reads = Reads(self.lease, rng.getrandbits(62))
         self.send_after_sync: list[Message] = []
         self.wants_snapshot: list[str] = []
         self._snapshot: SnapshotState | None = None

@@ -8,7 +8,8 @@ how late messages of an aborted transfer are handled.
 
 from __future__ import annotations
 
-from pyraft_fast.core.messages import Message, MessageKind
+from pyraft_fast.core.base import compose
+from pyraft_fast.core.messages import MessageKind
 from pyraft_fast.core.progress import REPLICATE, Progress
 from pyraft_fast.core.state import State
 from pyraft_fast.core.work import Role
@@ -86,15 +87,8 @@ def prompt_successor(raft: State) -> None:
 def send_timeout_now(raft: State, peer: Progress) -> None:
     """Tell `peer` to begin an election at once."""
     raft.send_now.append(
-        Message(
-            MessageKind.TIMEOUT_NOW,
-            raft.nid,
-            peer.nid,
-            raft.term,
-            context=raft.lease.given_up,
-            clock_ms=raft.clock_ms,
-            incarnation=raft.incarnation,
-            to_incarnation=peer.incarnation,
+        compose(
+            raft, MessageKind.TIMEOUT_NOW, peer.nid, peer.incarnation, context=raft.lease.given_up
         )
     )
 
