@@ -158,6 +158,12 @@ class Driver:
         self._timer.cancel()
         self.wake()
 
+    def return_loan(self) -> None:
+        """Return a loan before the links close, so that no write waits for it to end."""
+        self.raft.borrower.leave(self.raft)
+        if self.raft.send_now:
+            self._turn()
+
     def close(self) -> None:
         """Stop processing events."""
         self._timer.cancel()
@@ -348,6 +354,8 @@ class Driver:
             self.publisher.add_read(read.context, read.index, read.clock_ms)
         for context in work.failed_reads:
             self.publisher.add_failed_read(context)
+        if self.raft.borrower.is_holding(self.raft):
+            self.publisher.expect(work.commit)  # the loan is of no use until that is applied
         self.publisher.pump(work.commit, self)
         if (
             work.role_change is not None

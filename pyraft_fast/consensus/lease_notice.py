@@ -1,8 +1,9 @@
-"""Publish the leader's lease in shared memory, so that lease reads need no round trip.
+"""Publish a leader's lease or a follower's loan in shared memory, so that reads need no message.
 
 While reads can use it, the lease is refreshed in every turn before any message leaves the node. So
 no other node can learn of a commit that the published lease does not cover, or of a vote, transfer
 or membership that ends it (`core.leases`). On a sole voter, linearizable reads can use it too.
+Likewise, a follower withdraws its loan before it acknowledges an entry or returns the loan.
 """
 
 from __future__ import annotations
@@ -11,8 +12,8 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast.core.raft import Raft
-from pyraft_fast.core.reads import NO_LEASE
-from pyraft_fast.link.ring import SOLE_VOTER
+from pyraft_fast.core.reads import NO_LEASE, PublishedLease
+from pyraft_fast.link.ring import HORIZON_UNIT, SOLE_VOTER
 
 # How long to keep publishing after a read came through the pipe. The process cannot sleep through
 # ticks meanwhile, so the default level, which any health check uses, asks for less.
@@ -51,6 +52,13 @@ class LeaseNotice:
             raft = self._raft
             lease = raft.reads.by_lease_now(raft) if self._ticks_left else NO_LEASE
             if lease != self._shown:
-                until = lease.until_ms + (SOLE_VOTER if lease.is_sole else 0)
-                self._post(lease.commit, lease.clock_ms, until)
+                self._post(lease.commit, lease.clock_ms, _expiry_word(lease))
             self._shown = lease
+
+
+def _expiry_word(lease: PublishedLease) -> int:
+    """The third word of the notice. It is 0, like an expired lease, if a horizon does not fit."""
+    if not lease.horizon_ms:
+        return lease.until_ms + (SOLE_VOTER if lease.is_sole else 0)
+    word = lease.until_ms + (lease.horizon_ms - lease.clock_ms) * HORIZON_UNIT
+    return word if HORIZON_UNIT <= word < SOLE_VOTER else 0

@@ -382,6 +382,8 @@ class Node:
                 await self._control.hand_over(HANDOVER_SECONDS_MAX)
             except RaftException as error:
                 self.log(logging.INFO, f"could not hand over leadership: {error}")
+        if driver is not None:
+            driver.return_loan()
         self.links.close()
         self.server.close()
         if driver is not None:

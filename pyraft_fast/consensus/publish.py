@@ -8,7 +8,8 @@ file must survive until the reader has loaded it, however long that takes. So it
 
 When the reader is woken depends on who is waiting:
 
-- Entries from this node's own clients, and answers to reads, wake it at once.
+- Entries from this node's own clients, and answers to reads, wake it at once. So do all entries
+  while this node holds a loan.
 - Other nodes' entries may wait a few milliseconds, so that a busy follower applies a hundred
   commands at a time instead of ten. Reads are not affected, because they ask for an index.
 - If local clients wait for other nodes' writes (`BLPOP`, `SUBSCRIBE`), those wake it at once too.
@@ -106,7 +107,7 @@ class Publisher:
         self._answers: deque[bytes] = deque()  # answers to reads
         self._lazy_bytes = 0  # published without waking the reader
         self._is_urgent = False  # a client is waiting for a published record
-        self._awaited = 0  # the highest read index handed out
+        self._awaited = 0  # the highest index that reads depend on
         self.attends = False  # clients are waiting for other nodes' writes
         self._is_late = False  # `_wake_late` is scheduled
         self.post = ring.post
@@ -136,9 +137,13 @@ class Publisher:
         """Resume from this snapshot, because the serving process cannot apply an entry."""
         self._again = place
 
+    def expect(self, index: int) -> None:
+        """Wake the reader at once for entries up to `index`, because reads depend on them."""
+        self._awaited = max(self._awaited, index)
+
     def add_read(self, context: int, index: int, clock_ms: int) -> None:
         """Queue the answer that a read may run once `index` is applied."""
-        self._awaited = max(self._awaited, index)
+        self.expect(index)
         self._answers.append(
             _entry.seal(_entry.KIND_READ, index, 0, clock_ms, 0, 0, context, 0, b"")
         )

@@ -52,9 +52,13 @@ def rest_ticks(raft: State) -> int:
 
 
 def _is_alone(raft: State) -> bool:
+    """Whether this node is the sole voter, and so need not wait for an election timeout.
+
+    Until that is committed, the other voter may hold a loan from before this node's restart.
+    """
     if not raft.is_voter or raft.leader or raft.role is not Role.FOLLOWER:
         return False
-    return len(raft.log.membership.voters) == 1
+    return len(raft.membership.voters) == 1 and len(raft.committed_membership.voters) <= 1
 
 
 def _is_up_to_date(raft: State, message: Message) -> bool:
@@ -156,6 +160,7 @@ def _become_leader(raft: State) -> None:
     raft.heartbeat_elapsed = 0
     raft.transferee = ""
     raft.lease.begin()
+    raft.lender.begin(raft)
     raft.is_term_durable = True
     raft.reads.number = 0
     raft.progress = {}

@@ -71,6 +71,7 @@ def _merge_entries(raft: State, message: Message) -> None:
 
 
 def _accept_append(raft: State, nid: str, incarnation: int, index: int) -> None:
+    attends = raft.attends or raft.borrower.is_holding(raft)
     raft.send_after_sync.append(
         compose(
             raft,
@@ -79,7 +80,7 @@ def _accept_append(raft: State, nid: str, incarnation: int, index: int) -> None:
             incarnation,
             index=index,
             flag=True,
-            hint=int(raft.attends),
+            hint=int(attends),
         )
     )
 
@@ -108,6 +109,7 @@ def on_heartbeat(raft: State, message: Message) -> None:
     if commit > raft.log.commit:
         raft.commit_to(commit)
     if message.flag:
+        borrower_id = raft.borrower.request_id(raft)
         raft.send_now.append(
             compose(
                 raft,
@@ -115,10 +117,22 @@ def on_heartbeat(raft: State, message: Message) -> None:
                 message.sender,
                 message.incarnation,
                 index=raft.log.last,
+                log_term=borrower_id,
+                commit=raft.steady_ms if borrower_id else 0,
                 hint=message.hint,
                 context=message.context,
             )
         )
+
+
+def on_loan(raft: State, message: Message) -> None:
+    """Hold the loan that the leader has granted."""
+    raft.borrower.on_loan(message)
+
+
+def on_loan_recall(raft: State, message: Message) -> None:
+    """Return the loans that the leader asks for."""
+    raft.borrower.give_back(raft, message.log_term)
 
 
 def on_read_reply(raft: State, message: Message) -> None:

@@ -29,6 +29,8 @@ A sole voter needs no promise: no other node can lead until this one has made it
 holds whatever the clocks do, so it serves linearizable reads too. It ends soon after the next tick
 is due, only because the cluster time that comes with it must stay fresh.
 
+The leader can lend part of its lease to followers; see `loans`.
+
 A lease can be published (`Reads.by_lease_now`), so that readers need not ask the core. It then
 stays correct until it expires, whatever happens to the leader. The driver must withdraw it before
 anything leaves the node that reveals a later commit, a vote, a transfer or a new membership.
@@ -114,7 +116,7 @@ class Lease:
             self._promised = (term, given_up)
 
     def hold_ms(self, raft: BaseState) -> int:
-        """How much longer a follower that has just started refuses to vote or to campaign."""
+        """How much longer a node that has just started or lent refuses to vote or to campaign."""
         if raft.role is Role.LEADER:
             return 0
         return max(0, self.vote_hold - raft.ticks) * raft.config.tick_ms

@@ -11,7 +11,8 @@ from the connection, never from the message's bytes. Fields not listed here are 
     HEARTBEAT        commit: capped at what the receiver is known to hold; flag: reply wanted;
                      context: the newest read round; hint: the leader's steady clock in ms;
                      index: transfers aborted in this term
-    HEARTBEAT_REPLY  context, hint: echoed; index: the sender's last entry
+    HEARTBEAT_REPLY  context, hint: echoed; index: the sender's last entry;
+                     to ask for a loan, log_term: its borrower id; commit: its steady clock in ms
     PREVOTE          term: the one the sender would start; index, log_term: its last entry
     PREVOTE_REPLY    flag: granted, in which case term is the requested one
     VOTE             index, log_term: the sender's last entry; flag: part of a transfer,
@@ -23,6 +24,13 @@ from the connection, never from the message's bytes. Fields not listed here are 
                      index, log_term, membership, clock_ms: those of the snapshot
     TIMEOUT_NOW      campaign at once; context: transfers aborted before this one
     REMOVED          the receiver has been removed from the cluster
+    LOAN             log_term, commit: echoed; index: the leader's last entry; hint: length in ms;
+                     context: the horizon; clock_ms: the time for reads
+    LOAN_RECALL      log_term: a borrower id
+    LOAN_RETURN      log_term: a borrower id that the sender will not use again
+
+Releases before 0.4.0 reject the last three kinds. They never get one, since they ignore a request
+for a loan and make none.
 """
 
 from __future__ import annotations
@@ -53,6 +61,9 @@ class MessageKind(IntEnum):
     SNAPSHOT = 11
     TIMEOUT_NOW = 12
     REMOVED = 13
+    LOAN = 14
+    LOAN_RECALL = 15
+    LOAN_RETURN = 16
 
 
 REPLIES: Final = frozenset(

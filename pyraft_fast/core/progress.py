@@ -42,6 +42,7 @@ class Progress:
     - `commit_sent`: the last commit index that we sent it.
     - `awaits`: the highest index whose commit its clients are waiting for.
     - `attends`: its clients also wait for other nodes' entries.
+    - `next_loan_tick`: it gets no new loan before this tick.
     - `round_end`, `round_tick`: a learner's catch-up round (thesis section 4.2.1).
     """
 
@@ -61,6 +62,7 @@ class Progress:
         "match",
         "must_check",
         "next",
+        "next_loan_tick",
         "nid",
         "read_round",
         "round_end",
@@ -86,6 +88,7 @@ class Progress:
         self.commit_sent = 0
         self.awaits = 0
         self.attends = False
+        self.next_loan_tick = 0
         self.round_end = next_index - 1
         self.round_tick = tick
         self._inflight: deque[tuple[int, int]] = deque()  # (last index, bytes) of each message

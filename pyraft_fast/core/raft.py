@@ -50,6 +50,8 @@ _FOLLOWING: Final[dict[MessageKind, Handler]] = {
     **_ALWAYS,
     MessageKind.APPEND: following.on_append,
     MessageKind.HEARTBEAT: following.on_heartbeat,
+    MessageKind.LOAN: following.on_loan,
+    MessageKind.LOAN_RECALL: following.on_loan_recall,
     MessageKind.READ: following.refuse_read,
     MessageKind.READ_REPLY: following.on_read_reply,
     MessageKind.TIMEOUT_NOW: election.on_timeout_now,
@@ -64,6 +66,7 @@ _HANDLERS: Final[dict[Role, dict[MessageKind, Handler]]] = {
         MessageKind.HEARTBEAT: following.on_second_leader,
         MessageKind.APPEND_REPLY: replication.on_append_reply,
         MessageKind.HEARTBEAT_REPLY: replication.on_heartbeat_reply,
+        MessageKind.LOAN_RETURN: replication.on_loan_return,
         MessageKind.READ: replication.on_read,
     },
     Role.REMOVED: {},
@@ -127,6 +130,8 @@ class Raft(State):
             replication.tick(self)
             transfer.tick(self)
             change.tick(self)
+            if self.lender.loans:
+                replication.expire_loans(self)
         elif self.role is not Role.REMOVED:
             election.tick(self)
 
@@ -231,8 +236,11 @@ class Raft(State):
         """Request a read index. `context` comes back in Work.reads or Work.failed_reads.
 
         With `by_lease`, a leader that holds a lease does not ask a majority first. That is equally
-        safe while clock drift stays within bounds; see `leases`.
+        safe while clock drift stays within bounds; see `leases`. A follower also begins to ask for
+        loans.
         """
+        if by_lease and self.role is not Role.LEADER:
+            self.borrower.want(self)
         (self.reads.by_lease if by_lease else self.reads.waiting).append(("", 0, context))
 
     def transfer(self, nid: str | None) -> None:

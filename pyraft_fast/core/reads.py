@@ -9,6 +9,9 @@ A lease read skips the round while the leader holds a lease (see `leases`). Foll
 reads and ask the leader. Among three voters, that request is a majority's confirmation in itself
 (`Reads.answer_voters`). A read that cannot get an index is reported as failed, so no read is
 forgotten and none is answered by a deposed leader.
+
+A follower's loan (see `loans`) is only published. A read that reaches the core could not use it,
+perhaps because a key is about to expire, and goes to the leader.
 """
 
 from __future__ import annotations
@@ -19,6 +22,7 @@ from typing import Final, NamedTuple
 from pyraft_fast._quorum import commit_index
 from pyraft_fast.core.base import BaseState, compose
 from pyraft_fast.core.leases import Lease
+from pyraft_fast.core.loans import Borrower, Lender
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.work import ReadState, Role
 
@@ -29,13 +33,15 @@ class PublishedLease(NamedTuple):
     """A published lease: nothing after `commit` is committed until `until_ms` (steady clock).
 
     `clock_ms` is the cluster time for reads at that index. `is_sole` means that the leader is the
-    only voter, so that the lease does not depend on any clock.
+    only voter, so that the lease does not depend on any clock. A loan has a `horizon_ms`, and may
+    be used only if no key expires up to that cluster time.
     """
 
     commit: int
     clock_ms: int
     until_ms: int
     is_sole: bool
+    horizon_ms: int = 0
 
 
 NO_LEASE: Final = PublishedLease(0, 0, 0, False)
@@ -57,23 +63,15 @@ class _Bundle(NamedTuple):
     contexts: list[int]
 
 
-def _cap_at_next_entry(raft: BaseState, clock_ms: int) -> int:
-    """Cap the time of a read at the timestamp of the first uncommitted entry.
-
-    Suppose a key expires at 100, and that entry is a PERSIST stamped 99. A read at 101 would see
-    the key as expired, and a later read would see it again.
-    """
-    following = raft.log.read(raft.log.commit + 1, raft.log.commit + 2, 1)
-    return min(clock_ms, following[0].time_ms) if following else clock_ms
-
-
 class Reads:
     """A node's own pending reads and, while it leads, those of its followers."""
 
     __slots__ = (
+        "_borrower",
         "_bundle_number",
         "_bundles",
         "_lease",
+        "_lender",
         "_rounds",
         "_unconfirmed_ms",
         "by_lease",
@@ -84,8 +82,10 @@ class Reads:
         "waiting",
     )
 
-    def __init__(self, lease: Lease, first_bundle: int) -> None:
+    def __init__(self, lease: Lease, lender: Lender, borrower: Borrower, first_bundle: int) -> None:
         self._lease = lease
+        self._lender = lender
+        self._borrower = borrower
         self.waiting: list[tuple[str, int, int]] = []
         self.by_lease: list[tuple[str, int, int]] = []  # like `waiting`, but a lease is enough
         self.done: list[ReadState] = []
@@ -99,6 +99,27 @@ class Reads:
 
     # Leading
 
+    def _cap(self, raft: BaseState, clock_ms: int) -> int:
+        """Cap the time of a read at the loans' horizon, and at the first uncommitted entry.
+
+        Suppose a key expires at 100, and that entry is a PERSIST stamped 99. A read at 101 would
+        see the key as expired, and a later read would see it again.
+        """
+        log = raft.log
+        allowed_ms = self._lender.limit_time(clock_ms)
+        if allowed_ms < clock_ms:  # holders have the committed entries, and so their time
+            newest = log.read(log.commit, log.commit + 1, 1)
+            clock_ms = max(allowed_ms, newest[0].time_ms) if newest else allowed_ms
+        following = log.read(log.commit + 1, log.commit + 2, 1)
+        return min(clock_ms, following[0].time_ms) if following else clock_ms
+
+    def lend(self, raft: BaseState) -> None:
+        """Answer requests for loans, with a time that no later read on any node is behind."""
+        until_ms = self._lease.until_ms(raft)
+        if until_ms:
+            self.clock_ms = max(self.clock_ms, self._cap(raft, self._lease.clock_ms(raft)))
+        self._lender.lend(raft, until_ms, self.clock_ms)
+
     def answer_by_lease(self, raft: BaseState) -> None:
         """Answer lease reads at once, or queue them for a round if there is no valid lease."""
         asks, self.by_lease = self.by_lease, []
@@ -109,8 +130,10 @@ class Reads:
             self.waiting += asks
 
     def by_lease_now(self, raft: BaseState) -> PublishedLease:
-        """The current lease, which allows reads at the commit index until it expires."""
-        until_ms = self._lease.until_ms(raft) if raft.role is Role.LEADER else 0
+        """The current lease or loan, which allows reads at the commit index until it expires."""
+        if raft.role is not Role.LEADER:
+            return self._borrowed(raft)
+        until_ms = self._lease.until_ms(raft)
         commit = raft.log.commit
         newest = raft.log.read(commit, commit + 1, 1) if until_ms else ()
         if not newest:
@@ -118,7 +141,7 @@ class Reads:
         clock_ms = max(self.clock_ms, newest[0].time_ms, self._lease.clock_ms(raft))
         if clock_ms < self._unconfirmed_ms:
             return NO_LEASE  # it could show a key that a follower's read has seen expire
-        clock_ms = _cap_at_next_entry(raft, clock_ms)
+        clock_ms = self._cap(raft, clock_ms)
         self.clock_ms = max(self.clock_ms, clock_ms)
         return PublishedLease(commit, clock_ms, until_ms, not raft.voting_peers)
 
@@ -137,7 +160,7 @@ class Reads:
             if peer is None or not peer.is_voter or peer.incarnation != incarnation:
                 self.waiting.append((nid, incarnation, context))
                 continue
-            clock_ms = self._unconfirmed_ms = _cap_at_next_entry(raft, raft.clock_ms)
+            clock_ms = self._unconfirmed_ms = self._cap(raft, raft.clock_ms)
             done = _Round(self.number, raft.log.commit, clock_ms, [])
             self._answer(raft, nid, incarnation, context, done)
 
@@ -147,7 +170,7 @@ class Reads:
             return False
         self.number += 1
         asks, self.waiting = self.waiting, []
-        clock_ms = _cap_at_next_entry(raft, raft.clock_ms)
+        clock_ms = self._cap(raft, raft.clock_ms)
         self._rounds.append(_Round(self.number, raft.log.commit, clock_ms, asks))
         if raft.voting_peers:
             return True
@@ -193,6 +216,12 @@ class Reads:
         )
 
     # Following
+
+    def _borrowed(self, raft: BaseState) -> PublishedLease:
+        loan = self._borrower
+        if not loan.covers_commit(raft):
+            return NO_LEASE
+        return PublishedLease(raft.log.commit, loan.clock_ms, loan.until_ms, False, loan.horizon_ms)
 
     def ask_leader(self, raft: BaseState) -> None:
         """Send the waiting reads to the leader, one bundle per kind. Without one, they fail."""

@@ -57,6 +57,10 @@ def replicate(raft: State) -> None:
     if not raft.is_term_durable:
         return  # after a restart, we could reuse this term for different entries
     reads = raft.reads
+    if raft.lender.requests:
+        reads.lend(raft)
+    if raft.lender.loans:
+        raft.lender.recall(raft)
     if reads.by_lease:
         reads.answer_by_lease(raft)
     if reads.waiting:
@@ -202,6 +206,7 @@ def tick(raft: State) -> None:
         return
     if not raft.is_term_durable:
         return  # do not reveal a term until our own vote is on disk
+    raft.lender.on_heartbeat_due(raft)
     for peer in raft.progress.values():
         send_heartbeat(raft, peer, True)
 
@@ -327,11 +332,13 @@ def advance_commit(raft: State) -> None:
     On the left, A and B both have entry 2. But if A fails, C can win B's vote, because its last
     term is higher, and overwrite that entry. On the right, B would refuse to vote for C. Entry 3 is
     safe, and so is everything before it.
+
+    Followers that hold a loan must have the entry too.
     """
     matches = [peer.match for peer in raft.voting_peers]
     if raft.is_voter:
         matches.append(raft.log.stable)
-    index = commit_index(matches)
+    index = raft.lender.limit_commit(raft, commit_index(matches))
     if index > raft.log.commit and index >= raft.term_start:
         raft.commit_to(index)
 
@@ -352,9 +359,28 @@ def on_heartbeat_reply(raft: State, message: Message) -> None:
     if peer.answered_ms < message.hint <= raft.steady_ms:
         peer.answered_ms = message.hint
         peer.clock_ms = message.clock_ms
+    if message.log_term:
+        raft.lender.requests[peer.nid] = message
     if peer.is_voter and message.context > peer.read_round:
         peer.read_round = message.context
         raft.reads.confirm(raft)
+
+
+def on_loan_return(raft: State, message: Message) -> None:
+    """Stop waiting for a holder that has returned its loans."""
+    raft.lender.on_return(message)
+    _after_loans(raft)
+
+
+def expire_loans(raft: State) -> None:
+    """Stop waiting for holders whose loans have ended."""
+    if raft.lender.expire(raft):
+        _after_loans(raft)
+
+
+def _after_loans(raft: State) -> None:
+    advance_commit(raft)
+    transfer.prompt_successor(raft)
 
 
 def on_partial_message(raft: State, nid: str, incarnation: int) -> None:

@@ -13,6 +13,7 @@ from typing import Final
 from pyraft_fast.compiled import mypyc_attr
 from pyraft_fast.core.base import BaseState
 from pyraft_fast.core.leases import Lease
+from pyraft_fast.core.loans import Borrower, Lender
 from pyraft_fast.core.log import RaftLog
 from pyraft_fast.core.membership import Membership
 from pyraft_fast.core.messages import Message
@@ -45,11 +46,13 @@ class State(BaseState):
         "_is_saved",
         "_snapshot",
         "attends",
+        "borrower",
         "election_elapsed",
         "election_timeout",
         "heartbeat_elapsed",
         "is_term_durable",
         "lease",
+        "lender",
         "reads",
         "ready",
         "rng",
@@ -89,7 +92,10 @@ class State(BaseState):
         self.tells_commit = False  # set by a tick: send the commit index to all peers
         self.transfer_elapsed = 0
         self.ready: dict[str, bool] = {}  # whether peers can serve clients, if they have said so
-        self.reads = Reads(self.lease, rng.getrandbits(62))
+        first_id = rng.getrandbits(62)
+        self.lender = Lender()
+        self.borrower = Borrower(first_id + 1)
+        self.reads = Reads(self.lease, self.lender, self.borrower, first_id)
         self.send_after_sync: list[Message] = []
         self.wants_snapshot: list[str] = []
         self._snapshot: SnapshotState | None = None
@@ -163,6 +169,9 @@ class State(BaseState):
         if term != self.term:
             self.set_vote(term, "")
         if self.role is Role.LEADER:
+            if self.lender.loans:  # they rest on this node's vote too
+                self.lease.vote_hold = self.ticks + self.config.election_ticks_min
+                self.lender.loans = []
             self.transferee = ""
             self.progress = {}
             self.voting_peers = []

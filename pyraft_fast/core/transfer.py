@@ -78,7 +78,9 @@ def best_successor(raft: State, can_catch_up: bool = True) -> Progress | None:
 
 
 def prompt_successor(raft: State) -> None:
-    """Tell the successor to campaign if it has the whole log."""
+    """Tell the successor to campaign if it has the whole log, and no loan is running."""
+    if raft.lender.loans:
+        return
     peer = raft.progress.get(raft.transferee)
     if peer is not None and peer.state == REPLICATE and peer.match == raft.log.last:
         send_timeout_now(raft, peer)

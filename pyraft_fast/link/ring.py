@@ -14,9 +14,11 @@ from typing import Final
 from pyraft_fast._ring import Ring
 from pyraft_fast._system import clear, make_bell, wake
 
-__all__ = ["SOLE_VOTER", "Reader", "Ring", "clear", "make_bell", "wake"]
+__all__ = ["HORIZON_UNIT", "SOLE_VOTER", "Reader", "Ring", "clear", "make_bell", "wake"]
 
-SOLE_VOTER: Final = 1 << 61  # added to the third word of the lease notice; see `core.leases`
+# The third word of the lease notice is the lease's end on the steady clock, plus one of these.
+SOLE_VOTER: Final = 1 << 61  # see `core.leases`
+HORIZON_UNIT: Final = 1 << 44  # per millisecond from a loan's time to its horizon; see `core.loans`
 
 
 class Reader:

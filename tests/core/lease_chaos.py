@@ -35,12 +35,21 @@ class LeaseChaos(Chaos):
         """One trap after the other, each from a healthy cluster."""
         for _ in range(self.rounds):
             leader = self.cluster.wait_for_leader()
+            if self.rng.random() < 0.5:
+                self._borrow()
             self.cluster.run(self.rng.randint(10, 20))
             if leader.raft.role is Role.LEADER and self.cluster.leader() is leader:
                 self._trap(leader)
             self._mend()
         self.heal()
         return self.cluster
+
+    def _borrow(self) -> None:
+        """Have some followers ask for loans."""
+        for node in self.cluster.up():
+            if self.rng.random() < 0.7:
+                node.read(by_lease=True)
+                node.turn()
 
     def _trap(self, leader: Node) -> None:
         others = [node for node in self.cluster.nodes.values() if node is not leader]

@@ -107,6 +107,7 @@ _SAID = {
     MessageKind.SNAPSHOT: "{kind} {index}@{log_term}",
     MessageKind.TIMEOUT_NOW: "{kind} t{term}",
     MessageKind.REMOVED: "{kind} t{term}",
+    MessageKind.LOAN: "{kind} t{term} from {index}",
 }
 
 

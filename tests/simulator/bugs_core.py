@@ -14,6 +14,8 @@ _REPLICATION: Final = "core.replication:"
 _FOLLOWING: Final = "core.following:"
 _READS: Final = "core.reads:Reads."
 _LEASE: Final = "core.leases:Lease."
+_LENDER: Final = "core.loans:Lender."
+_BORROWER: Final = "core.loans:Borrower."
 _CHANGE: Final = "core.change:"
 
 ELECTION: Final[list[Bug]] = [
@@ -394,6 +396,83 @@ LEASES: Final[list[Bug]] = [
     ),
 ]
 
+# Those without a number of seeds are caught by a scenario in tests/scenarios/test_loans.py.
+LOANS: Final[list[Bug]] = [
+    bug(
+        "loan-not-awaited",
+        "a leader commits entries that a holder has not received",
+        (f"{_LENDER}limit_commit", "min(index, loan.peer.match)", "index"),
+    ),
+    bug(
+        "loan-with-open-entries",
+        "a holder reads although an entry that it has acknowledged may be committed",
+        (f"{_BORROWER}covers_commit", " == raft.log.last", ""),
+        seeds=40,
+    ),
+    bug(
+        "loan-below-floor",
+        "a holder reads before it has the entries that were committed ahead of its loan",
+        (f"{_BORROWER}covers_commit", "self._floor <= ", ""),
+    ),
+    bug(
+        "loan-without-margin",
+        "a loan leaves no room for clocks that differ",
+        (f"{_BORROWER}on_loan", " * 2 // 3", ""),
+    ),
+    bug(
+        "loan-outlasts-lease",
+        "a loan runs on after the lease that it is part of",
+        (f"{_READS}lend", "lend(raft, until_ms,", "lend(raft, until_ms + raft.config.lease_ms,"),
+        seeds=40,
+    ),
+    bug(
+        "loan-after-return",
+        "a holder accepts a loan that was under way when it returned its loans",
+        (f"{_BORROWER}give_back", "self._id += 1", "pass"),
+    ),
+    bug(
+        "loan-during-transfer",
+        "a successor is prompted while a follower still reads under a loan",
+        ("core.transfer:prompt_successor", "if raft.lender.loans:", "if False:"),
+    ),
+    bug(
+        "loan-across-change",
+        "a membership change is committed while loans rest on the old majority",
+        (f"{_LENDER}limit_commit", "min(index, raft.log.config_index - 1)", "index"),
+        ("core.loans:_must_recall", " or raft.log.config_index > raft.log.commit", ""),
+    ),
+    bug(
+        "lender-votes",
+        "a leader that has stepped down votes while its loans run",
+        (f"{_STATE}become_follower", "self.ticks + self.config.election_ticks_min", "0"),
+    ),
+    bug(
+        "lender-alone-at-once",
+        "a leader that restarts during its change to a single voter elects itself at once",
+        (f"{_ELECTION}_is_alone", " and len(raft.committed_membership.voters) <= 1", ""),
+    ),
+    bug(
+        "read-past-horizon",
+        "a read sees a key expire that a holder still shows",
+        (f"{_LENDER}limit_time", "min(clock_ms, loan.horizon_ms)", "clock_ms"),
+    ),
+    bug(
+        "loan-ignores-deadlines",
+        "a holder reads at the time of its loan although a key is about to expire",
+        ("serving.replica.shard:Shard.lease", " if is_clear else None", ""),
+    ),
+    bug(
+        "loan-to-observer",
+        "writes wait for a node without a vote",
+        (f"{_LENDER}_is_eligible", "peer.is_voter and ", ""),
+    ),
+    bug(
+        "loan-to-laggard",
+        "a holder that acknowledges nothing keeps its loan, and so stops all writes",
+        (f"{_LENDER}_is_eligible", " and peer.match >= self._due", ""),
+    ),
+]
+
 MEMBERSHIP: Final[list[Bug]] = [
     bug(
         "two-changes-at-once",
@@ -504,5 +583,5 @@ LONG_MESSAGES: Final[list[Bug]] = [
 ]
 
 CORE: Final[list[Bug]] = [
-    *ELECTION, *REPLICATION, *READS, *LEASES, *MEMBERSHIP, *LONG_MESSAGES,
+    *ELECTION, *REPLICATION, *READS, *LEASES, *LOANS, *MEMBERSHIP, *LONG_MESSAGES,
 ]  # fmt: skip

@@ -159,7 +159,7 @@ READS: Final[list[Bug]] = [
     bug(
         "shown-lease-unapplied",
         "a read by the lease that shows does not wait for what the lease covers",
-        ("serving.replica.shard:Shard.lease", "and shown[0] == self.applier.index", ""),
+        ("serving.replica.shard:Shard.lease", " or shown[0] != self.applier.index", ""),
         seeds=300,
     ),
     bug(

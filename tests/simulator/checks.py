@@ -29,6 +29,7 @@ from pyraft_fast.worker.data.codes import freeze
 from pyraft_fast.worker.data.watches import EXEC
 from tests.core.invariants import Broken, Invariants, require
 from tests.simulator.diverging import ALARMS
+from tests.simulator.loans import Loans
 from tests.simulator.steps import LOG_KINDS, Steps
 
 if TYPE_CHECKING:
@@ -130,6 +131,7 @@ class Checks:
         self.simulation = simulation
         self.rules = Invariants()
         self.steps = Steps(self)
+        self.loans = Loans(self)
         self.durable: dict[int, Durable] = {}
         self.of_the_past: set[int] = set()  # nodes whose files were rolled back
         self.states: dict[int, list[tuple[str, Any]]] = {}  # index -> its keys' new values
@@ -152,6 +154,7 @@ class Checks:
                 self.simulation.say(raft.nid, "leads term %d", raft.term)
                 rules.election_safety(raft)
                 self.steps.elected(raft)
+                self.loans.none_runs(raft, "no leader is elected during a loan")
             if work.entries:
                 self._leader_appends(raft, work)
         if work.entries and (raft.role is not Role.LEADER or raft.is_term_durable):
@@ -159,6 +162,7 @@ class Checks:
             rules.log_matching(work.entries, raft.log.term(work.entries[0].index - 1))
         if work.commit > raft.seen_commit:
             self._committed(raft, work.commit)
+        self.loans.took(raft, work)
         for message in work.send_now:
             if message.kind == MessageKind.READ_REPLY and message.flag:
                 self.steps.answered(raft, message.to, message.context)
@@ -242,6 +246,12 @@ class Checks:
     def promising(self, raft: CheckedRaft, vote: str) -> None:
         """Called when a node casts its vote."""
         self.steps.promising(raft, vote, raft.taking)
+        self.loans.voting(raft)
+
+    @loud
+    def borrowed(self, raft: CheckedRaft, loan: Message, before_ms: int) -> None:
+        """Called when a node has processed a loan."""
+        self.loans.received(raft, loan, before_ms)
 
     @loud
     def counting(self, raft: CheckedRaft, index: int) -> None:
@@ -252,6 +262,7 @@ class Checks:
         self.steps.counting(raft, index)
         if raft.role is Role.LEADER and index >= raft.log.first:
             self._on_majority(raft, index, raft.log.term(index))
+            self.loans.committing(raft, index)
 
     @loud
     def voting(self, raft: CheckedRaft, term: int, candidate: str) -> None:
@@ -407,9 +418,11 @@ class CheckedRaft(Raft):
         NOW[-1].ticked(self, role, leader)
 
     def step(self, message: Message) -> None:
-        self.taking = message
+        self.taking, before_ms = message, self.borrower.until_ms
         super().step(message)
         self.taking = None
+        if message.kind == MessageKind.LOAN:
+            NOW[-1].borrowed(self, message, before_ms)
         if message.kind in STEPPED:
             NOW[-1].steps.stepped(self, message)
 

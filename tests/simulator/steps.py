@@ -14,7 +14,7 @@ from pyraft_fast.core.membership import OBSERVER, Membership
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.work import Role
-from pyraft_fast.link.ring import SOLE_VOTER
+from pyraft_fast.link.ring import HORIZON_UNIT, SOLE_VOTER
 from tests.core.invariants import require
 from tests.simulator.moving import Moving
 
@@ -168,7 +168,8 @@ class Steps:
                         "only a sole voter reads without a clock", machine.nid)  # fmt: skip
             if words is None or machine.nid == nid:  # this node compares its own lease and index
                 continue
-            index, _, until_ms = words
+            index, _, expiry = words
+            until_ms = expiry if expiry >= SOLE_VOTER else expiry % HORIZON_UNIT
             steady_ms = machine.clock.boottime(self.now) * 1000
             require(index >= head.index or steady_ms >= until_ms, "a lease that shows",
                     machine.nid, words, steady_ms, nid, head.index)  # fmt: skip

@@ -47,8 +47,8 @@ class Consensus(ProposalSink, Protocol):
     def lease(self) -> tuple[int, int, int] | None:
         """This node's lease: (commit index, cluster clock, expiry by the steady clock), in ms.
 
-        The expiry includes `link.ring.SOLE_VOTER` on a sole voter. All zeros means no lease. None
-        means that it cannot be read right now.
+        The expiry includes `link.ring.SOLE_VOTER` on a sole voter, and a loan's horizon in
+        `HORIZON_UNIT`s. All zeros means no lease. None means that it cannot be read right now.
         """
 
     def applied(self, index: int) -> None:

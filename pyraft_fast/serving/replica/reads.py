@@ -5,8 +5,8 @@ index and the cluster's clock. The group is confirmed once that index is applied
 
 Four kinds of reads need no round:
 - Local reads.
-- Lease reads on a leader that has applied everything its lease covers. The first such read asks
-  consensus, which then publishes the lease in shared memory.
+- Lease reads on a node that has applied everything its lease or loan covers. The first such read
+  asks consensus, which then publishes the lease in shared memory.
 - Linearizable reads on a sole voter, in the same way.
 - Reads with a maximum age, if the newest confirmed round was requested within that age.
 

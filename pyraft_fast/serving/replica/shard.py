@@ -18,6 +18,7 @@ from pyraft_fast.errors import ClusterDown, RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.limits import MIB
 from pyraft_fast.link.pipe import Ready, RoleFact
+from pyraft_fast.link.ring import HORIZON_UNIT, SOLE_VOTER
 from pyraft_fast.link.system import System
 from pyraft_fast.serving.callbacks import Callbacks
 from pyraft_fast.serving.divergence.guard import Guard
@@ -27,7 +28,7 @@ from pyraft_fast.serving.replica import clocks
 from pyraft_fast.serving.replica.apply import Applier, NodeFailure
 from pyraft_fast.serving.replica.consensus_link import Consensus, Events, Request
 from pyraft_fast.serving.replica.evicting import Evicting
-from pyraft_fast.serving.replica.expiry import Expiry
+from pyraft_fast.serving.replica.expiry import Expiry, NextDeadline
 from pyraft_fast.serving.replica.memory import Memory
 from pyraft_fast.serving.replica.origin import Origin, settle_all
 from pyraft_fast.serving.replica.propose import SWEEP_SECONDS, Proposer
@@ -126,6 +127,7 @@ class Shard(VersionOwner):
         self.standstill = standstill.Standstill(host, loop, self.versions, self)
         self.clocks = clocks.Clocks(host, loop, self, system)
         self.expiry = Expiry(loop, host.store, self.proposer, self.clocks.now_ms)
+        self._next_deadline = NextDeadline(host.store, self.read_queue.lock)
         evicting = Evicting(host.store, self.proposer, self.versions.need, system.wall_ms())
         self.memory = Memory(host, loop, settings, evicting, self.versions, system)
         self.saving = Saving(
@@ -233,7 +235,16 @@ class Shard(VersionOwner):
     def lease(self) -> tuple[int, int] | None:
         consensus = self.consensus  # the caller may be in another thread
         shown = None if consensus is None else consensus.lease()
-        return shown[1:] if shown is not None and shown[0] == self.applier.index else None
+        if shown is None or shown[0] != self.applier.index:
+            return None
+        index, clock_ms, expiry = shown
+        if not HORIZON_UNIT <= expiry < SOLE_VOTER:
+            return clock_ms, expiry
+        if self.applier.applying or self.is_loading():
+            return None
+        horizon_ms = clock_ms + expiry // HORIZON_UNIT
+        is_clear = horizon_ms < self._next_deadline.after(index)
+        return (clock_ms, expiry % HORIZON_UNIT) if is_clear else None
 
     def _role(self, now: RoleFact) -> None:
         self._said = now
