@@ -35,6 +35,10 @@ from tests.process.cluster import (
 EXAMPLES = ROOT / "examples"
 ENVIRONMENT = {**{k: v for k, v in os.environ.items() if k != "NODE"}, "PYTHONPATH": str(ROOT)}
 NO_ANSWER = (OSError, http.client.HTTPException)
+GUNICORN_HOOKS = """
+def post_worker_init(worker):
+    worker.log.info("worker has booted")
+"""
 
 
 def family_of(pid: int) -> list[int]:
@@ -159,6 +163,16 @@ def open_poll(server: WebServer) -> None:
     assert server.ask("POST", "/polls", "question=Lunch&choice=soup&choice=salad")[0] == 201
 
 
+def await_boots(server: WebServer, total: int) -> None:
+    """Wait until gunicorn has booted this many workers, counting those that it has replaced.
+
+    A new worker has its master's signal handlers until it installs its own, which gevent's patching
+    delays. A SIGTERM in that time is lost, and the master waits 30 s for the worker to exit.
+    """
+    output = server.output.read_text
+    eventually(lambda: output().count("worker has booted") == total, what=output)
+
+
 @pytest.mark.parametrize(
     "flags",
     [
@@ -171,13 +185,16 @@ def open_poll(server: WebServer) -> None:
 )
 def test_the_workers_of_gunicorn_count_together(serve: Serve, flags: str) -> None:
     server = serve("django-polls", f"-m gunicorn polls.wsgi -w 3 -b 127.0.0.1:PORT {flags}")
+    (server.folder / "gunicorn.conf.py").write_text(GUNICORN_HOOKS)
     open_poll(server)
+    await_boots(server, 3)
     assert vote(server, 60) == [*range(1, 61)]
     assert server.process is not None
     owner, workers = server.owner(), set(children_of(server.process.pid))
     assert (owner == server.process.pid) == ("--preload" in flags)
     server.process.send_signal(signal.SIGHUP)  # replaces all workers
     eventually(lambda: sum(map(alive, workers)) == ("--preload" in flags))  # consensus stays
+    await_boots(server, 6)
     assert vote(server, 60) == [*range(61, 121)]
     server.stop(signal.SIGTERM)
     text = server.output.read_text()
