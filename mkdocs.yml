@@ -91,5 +91,4 @@ nav:
       - formats.md
       - extending.md
       - testing.md
-      - benchmarks.md
       - design-measurements.md

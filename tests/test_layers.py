@@ -80,7 +80,8 @@ LAW: dict[str, set[str]] = {
     | {"client", "flags", "rdb", "serving", "sharding", "storage", "worker"}
     | {"_rdb", "_resp", "_routing"},
     "console": GROUND | {"client", "flags", "link", "moving", "sharding", "worker", "_resp"},
-    "bench": {"errors", "flags", "version", "raft"},  # drives programs from outside
+    "bench": {"errors", "flags", "version"}  # drives programs from outside
+    | {"Machine", "raft", "read", "write"},  # the public names that those programs use
     "replay": GROUND
     | {"flags", "machines", "node", "serving", "storage", "worker", "_digest", "_entry", "_resp"},
     "testing": GROUND  # for tests of programs: nothing imports it

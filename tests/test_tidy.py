@@ -83,7 +83,7 @@ def is_record(decorator: ast.expr) -> bool:
 def test_no_module_is_an_orphan() -> None:
     """Every module is imported somewhere, or is an entry point."""
     entries = {"__main__", "__init__", "run_raft", "resp", "log", "raft", "proxy"}
-    entries |= {"cas_node", "syncobj_driver"}  # programs that the benchmark starts
+    entries |= {"cas_node", "program", "syncobj_driver"}  # programs that the benchmark starts
     entries |= {"plugin"}  # pytest imports it
     imported: set[str] = set()
     for _, node in nodes_of(PYTHON):

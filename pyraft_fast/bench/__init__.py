@@ -1,15 +1,12 @@
-"""`pyraft-fast bench`: measure our nodes and other servers on this machine, and chart the results.
+"""`pyraft-fast bench`: measure our nodes beside other servers on this machine.
 
-Everything is driven from outside. Servers are started as programs, loaded over their own protocols,
-and observed through /proc and INFO. No node internals are imported, so no figure depends on them.
+Servers are started as programs, loaded over their own protocols, and observed through the kernel
+and INFO. No node internals are imported, so no figure depends on them.
 
-- `model`: points (what to measure), figures (the results), medians and ratios
-- `works`: the commands that can be measured
-- `peers`, `foreign`: how to start, find and stop each kind of server
-- `generator`, `replies`, `load`: open-loop and closed-loop load, ours or redis-benchmark's
-- `measure`: CPU time, wake-ups, memory and fsyncs of processes
-- `suites`: which points are measured on which servers
-- `scenes`: measurements other than rates
-- `targets`: the project's performance goals
-- `report`, `draw`, `run`: text and JSON, HTML, and the command line
+- `run`, `report`: the command line, and its output as Markdown, JSON and HTML
+- `suites`: what is measured on which servers; `experiments` has all that is not a rate
+- `session`: starts servers, measures them in turn, and keeps the figures
+- `servers`, `processes`: each kind of server, and the processes that it consists of
+- `workloads`, `generator`, `protocols`: the requests, and the clients that send them
+- `program`, `cas_node`, `syncobj_driver`: programs that are started as servers
 """

@@ -1,253 +1,200 @@
-"""Our load generator: an open loop at a fixed rate or a closed loop, over plain sockets.
+"""The load generator: many clients in one thread, in a closed loop or at a fixed rate.
 
-    python -m pyraft_fast.bench.generator --port PORT --work SET --rate 20000 --requests 100000
-
-In the open loop, each request is due at a fixed time, whether or not earlier ones were answered.
-Its latency counts from that time, so a server that stalls for 100 ms is charged for every request
-that was due meanwhile (no coordinated omission).
-
-The generator uses one thread, pre-encoded requests, and microsecond waits instead of epoll's
-milliseconds. It prints one line of JSON, including its own lag (`lag_p99_ms`) and CPU use.
+It shares the processors with the servers, so it must be cheap. Requests are encoded in advance,
+and replies are not parsed. Each connection reads one reply properly and counts its lines, and
+from then on the same number of lines means another reply.
 """
 
 from __future__ import annotations
 
-import argparse
-import base64
 import contextlib
-import gc
-import json
+import functools
+import itertools
+import math
 import random
-import resource
 import select
 import socket
-import sys
+import struct
 import time
-from array import array
 from collections import deque
-from collections.abc import Sequence
-from typing import Any, Final
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final
 
-from pyraft_fast.bench.model import percentile
-from pyraft_fast.bench.replies import HttpReplies, Replies, RespReplies, encode
-from pyraft_fast.bench.works import DATA, RANDOM, WORKS, value
+from pyraft_fast.bench.protocols import TIMEOUT_SECONDS, Client, Commands, Resp
+from pyraft_fast.bench.workloads import REQUESTS, Workload, parse
 
-POOL_BYTES: Final = 32 << 20  # pre-encoded requests
-POOL_REQUESTS: Final = 50_000
-STALL_SECONDS: Final = 30.0  # give up after this long without an answer
-RECEIVE_BYTES: Final = 1 << 18
+POOL_REQUESTS_MAX: Final = 200_000
+FILL_DEPTH: Final = 200
+FILL_CLIENTS: Final = 4
+RECEIVE_BYTES: Final = 1 << 16
 
-
-def requests_of(protocol: str, work: str, keys: int, size: int, total: int) -> list[bytes]:
-    """Encode a pool of requests with random keys.
-
-    A long run cycles through it. Raises ValueError if the protocol does not support the command.
-    """
-    dice = random.Random(1)
-    data = value(size)
-    count = max(1, min(POOL_REQUESTS, total, POOL_BYTES // (size + 100)))
-    made = []
-    for _ in range(count):
-        words = [
-            word.replace(RANDOM, f"{dice.randrange(keys):012d}").replace(DATA, data)
-            for word in WORKS[work].words
-        ]
-        made.append(encode(*words) if protocol == "resp" else etcd_request(words))
-    return made
-
-
-def etcd_request(words: Sequence[str]) -> bytes:
-    """A SET or GET for etcd's JSON gateway (v3). Raises ValueError for anything else."""
-    if words[0] not in {"SET", "GET"}:
-        raise ValueError(f"etcd cannot do {words[0]}")
-    body = {"key": base64.b64encode(words[1].encode()).decode()}
-    if words[0] == "SET":
-        body["value"] = base64.b64encode(words[2].encode()).decode()
-    path = "put" if words[0] == "SET" else "range"
-    text = json.dumps(body)
-    return (
-        f"POST /v3/kv/{path} HTTP/1.1\r\nHost: bench\r\nContent-Length: {len(text)}\r\n\r\n{text}"
-    ).encode()
+Run = dict[str, float]  # the measurements of one run, by name
 
 
 class Connection:
-    """One client: its socket, what it still has to send, when its requests were due."""
+    """One client, which has a pipeline of `depth` requests in flight for each time in `due`."""
 
-    def __init__(self, port: int, protocol: str) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port), 10)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if protocol == "resp":
-            self._wait_until_accepted()
-        self.socket.setblocking(False)
-        self.replies: Replies = RespReplies() if protocol == "resp" else HttpReplies()
+    def __init__(self, client: Client, protocol: Resp, reply: bytes, depth: int) -> None:
+        self.socket = client.socket
+        # Python implements a timeout by polling before each call. The kernel's costs nothing.
+        self.socket.settimeout(None)
+        timeout = struct.pack("ll", TIMEOUT_SECONDS, 0)
+        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, timeout)
         self.due: deque[float] = deque()
-        self.out = bytearray()
-        self.waiting = False  # for the socket to become writable
-
-    def _wait_until_accepted(self) -> None:
-        """Wait for the answer to a PING, so that connections do not overflow the backlog.
-
-        PyPI's pyraft has a backlog of one. The kernel drops further connections and retries a
-        second later, so 50 clients would take 20 s to connect.
-        """
-        self.socket.sendall(encode("PING"))
-        greeting = RespReplies()  # not counted, since the server may not know PING
-        while data := self.socket.recv(RECEIVE_BYTES):
-            if greeting.feed(data):
-                return
-        raise ConnectionError("the server closed a connection")
-
-    def flush(self) -> None:
-        """Send as much as the socket takes now."""
-        with contextlib.suppress(BlockingIOError):
-            sent = self.socket.send(self.out)
-            del self.out[:sent]
+        self._delimiter, self._error_mark = protocol.delimiter, protocol.error_mark
+        self._lines_per_pipeline = reply.count(protocol.delimiter) * depth
+        self._lines = 0
+        self._last_byte = protocol.delimiter
 
     def receive(self) -> int:
-        """Read the available bytes, and return how many requests they answer."""
-        try:
-            data = self.socket.recv(RECEIVE_BYTES)
-        except BlockingIOError:
-            return 0
+        """Read the available bytes, and return how many pipelines they complete."""
+        data = self.socket.recv(RECEIVE_BYTES)
         if not data:
             raise ConnectionError("the server closed a connection")
-        return self.replies.feed(data)
+        if self._error_mark in self._last_byte + data:
+            error = (self._last_byte + data).partition(self._error_mark)[2].partition(b"\r")[0]
+            raise RuntimeError(error.decode(errors="replace"))
+        self._last_byte = data[-1:]
+        lines = self._lines + data.count(self._delimiter)
+        if lines > len(self.due) * self._lines_per_pipeline:
+            raise RuntimeError("the replies to one request differ in their number of lines")
+        count, self._lines = divmod(lines, self._lines_per_pipeline)
+        return count
 
 
-class Load:
-    """Keeps connections under load until `total` requests are answered."""
+@contextlib.contextmanager
+def _connect(
+    port: int, protocol: Resp, commands: Commands, clients: int, depth: int
+) -> Iterator[tuple[select.epoll, dict[int, Connection]]]:
+    """Connect one client after the other, since PyPI's pyraft has a listen backlog of one."""
+    (sample,) = protocol.requests(commands, [0])
+    with contextlib.ExitStack() as stack:
+        poller = stack.enter_context(select.epoll())  # first, as select() needs a low descriptor
+        connections = {}
+        for _ in range(clients):
+            client = stack.enter_context(Client(port))
+            client.socket.sendall(sample)
+            reply = protocol.read(client, commands)
+            connections[client.socket.fileno()] = Connection(client, protocol, reply, depth)
+            poller.register(client.socket, select.EPOLLIN)
+        yield poller, connections
 
-    def __init__(self, args: argparse.Namespace) -> None:
-        self.waiter = select.epoll()  # first, so that its descriptor is low enough for select()
-        self.total: int = args.requests
-        self.depth: int = args.pipeline
-        self.rate: float = args.rate
-        self.pool = requests_of(args.protocol, args.work, args.keys, args.size, args.requests)
-        self.connections = [Connection(args.port, args.protocol) for _ in range(args.clients)]
-        self.by_number = {c.socket.fileno(): c for c in self.connections}
-        for number in self.by_number:
-            self.waiter.register(number, select.EPOLLIN)
-        self.latencies = array("d")
-        self.lags = array("d")
-        self.sent = 0
 
-    def run(self) -> dict[str, Any]:
-        """Run the load, and return the result as plain data."""
-        gc.collect()
-        gc.disable()
-        used = _cpu_seconds()
-        self.began = self.last_answer = time.perf_counter()
-        if not self.rate:
-            for connection in self.connections:
-                self._send_batch(connection)
-        while len(self.latencies) < self.total:
-            wait = self._send_due() if self.rate else 0.5
-            self._wait(wait)
-            if time.perf_counter() - self.last_answer > STALL_SECONDS:
-                break
-        seconds = self.last_answer - self.began
-        return self._result(seconds, (_cpu_seconds() - used) / max(seconds, 1e-9))
+def _closed_loop(
+    poller: select.epoll, connections: dict[int, Connection], pipelines: Iterator[bytes], end: float
+) -> list[float]:
+    """Let each client send again when it has its replies, and return the latencies."""
+    latencies, waiting, clock = [], 0, time.perf_counter
+    for connection, pipeline in zip(connections.values(), pipelines, strict=False):
+        connection.due.append(clock())
+        connection.socket.sendall(pipeline)
+        waiting += 1
+    while waiting:
+        events = poller.poll(TIMEOUT_SECONDS, len(connections))
+        if not events:
+            raise TimeoutError(f"no reply within {TIMEOUT_SECONDS} s")
+        for descriptor, _ in events:
+            connection = connections[descriptor]
+            if connection.receive():
+                now = clock()
+                latencies.append(now - connection.due.popleft())
+                if now < end and (pipeline := next(pipelines, b"")):
+                    connection.due.append(now)
+                    connection.socket.sendall(pipeline)
+                else:
+                    waiting -= 1
+    return latencies
 
-    def _send_batch(self, connection: Connection) -> None:
-        """Closed loop: one pipeline's worth of requests."""
-        count = min(self.depth, self.total - self.sent)
-        now = time.perf_counter()
-        for _ in range(count):
-            connection.out += self.pool[self.sent % len(self.pool)]
-            connection.due.append(now)
-            self.sent += 1
-        if count:
-            self._flush(connection)
 
-    def _send_due(self) -> float:
-        """Open loop: send all due requests, and return the seconds until the next one."""
-        now = time.perf_counter()
-        until = min(self.total, int((now - self.began) * self.rate) + 1)
-        touched: dict[int, Connection] = {}
-        while self.sent < until:
-            slot = self.sent % len(self.connections)
-            connection = touched[slot] = self.connections[slot]
-            due = self.began + self.sent / self.rate
-            connection.out += self.pool[self.sent % len(self.pool)]
+def _open_loop(
+    poller: select.epoll,
+    connections: dict[int, Connection],
+    pipelines: Iterator[bytes],
+    end: float,
+    rate: float,
+) -> list[float]:
+    """Send on a fixed schedule, and return the latencies.
+
+    A latency counts from the time when its request was due. A server that stalls for 100 ms is thus
+    charged for every request that it delayed, and not just for one per client.
+    """
+    latencies: list[float] = []
+    senders, began, sent = itertools.cycle(connections.values()), time.perf_counter(), 0
+    total = max(1, round((end - began) * rate))
+    while len(latencies) < total:
+        while sent < total and (due := began + sent / rate) <= time.perf_counter():
+            connection = next(senders)
             connection.due.append(due)
-            self.lags.append(now - due)
-            self.sent += 1
-        for connection in touched.values():
-            self._flush(connection)
-        if self.sent == self.total:
-            return 0.5
-        return max(0.0, self.began + self.sent / self.rate - time.perf_counter())
-
-    def _flush(self, connection: Connection) -> None:
-        connection.flush()
-        if bool(connection.out) != connection.waiting:
-            connection.waiting = not connection.waiting
-            wanted = select.EPOLLIN | (select.EPOLLOUT if connection.waiting else 0)
-            self.waiter.modify(connection.socket.fileno(), wanted)
-
-    def _wait(self, seconds: float) -> None:
-        """Process the answers that arrive within `seconds`."""
-        select.select([self.waiter.fileno()], [], [], seconds)
-        for number, what in self.waiter.poll(0):
-            connection = self.by_number[number]
-            if what & select.EPOLLOUT:
-                self._flush(connection)
-            if not what & ~select.EPOLLOUT:
-                continue
-            count = connection.receive()
-            now = time.perf_counter()
-            for _ in range(count):
-                self.latencies.append(now - connection.due.popleft())
-            if count:
-                self.last_answer = now
-                if not self.rate and not connection.due:
-                    self._send_batch(connection)
-
-    def _result(self, seconds: float, cpu: float) -> dict[str, Any]:
-        ordered = sorted(self.latencies)
-        first = next((c.replies.first_error for c in self.connections if c.replies.errors), b"")
-        result: dict[str, Any] = {
-            "requests": len(ordered),
-            "unanswered": self.total - len(ordered),
-            "errors": sum(c.replies.errors for c in self.connections),
-            "first_error": first.decode(errors="replace"),
-            "seconds": seconds,
-            "rate": len(ordered) / seconds if ordered else None,
-            "generator_cpu": cpu,
-            "lag_p99_ms": percentile(sorted(self.lags), 0.99) * 1e3 if self.lags else None,
-        }
-        shares = (("p50_ms", 0.5), ("p99_ms", 0.99), ("p999_ms", 0.999), ("max_ms", 1.0))
-        for name, share in shares:
-            result[name] = percentile(ordered, share) * 1e3 if ordered else None
-        return result
+            connection.socket.sendall(next(pipelines))
+            sent += 1
+        wake = began + sent / rate if sent < total else end + TIMEOUT_SECONDS
+        # select() waits for microseconds, and epoll only for whole milliseconds.
+        is_readable = select.select([poller], [], [], max(0.0, wake - time.perf_counter()))[0]
+        if sent == total and not is_readable:
+            raise TimeoutError(f"no reply within {TIMEOUT_SECONDS} s")
+        for descriptor, _ in poller.poll(0):
+            connection = connections[descriptor]
+            for _ in range(connection.receive()):
+                latencies.append(time.perf_counter() - connection.due.popleft())
+    return latencies
 
 
-def _cpu_seconds() -> float:
-    usage = resource.getrusage(resource.RUSAGE_SELF)
-    return usage.ru_utime + usage.ru_stime
+def _pipelines(requests: Iterable[bytes], depth: int) -> Iterator[bytes]:
+    return map(b"".join, zip(*[iter(requests)] * depth, strict=True))
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the generator. The exit status is 1 if the server is unreachable."""
-    parser = argparse.ArgumentParser(prog="python -m pyraft_fast.bench.generator")
-    parser.add_argument("--port", type=int, required=True)
-    parser.add_argument("--protocol", choices=("resp", "etcd"), default="resp")
-    parser.add_argument("--work", choices=sorted(WORKS), default="SET")
-    parser.add_argument("--clients", type=int, default=50)
-    parser.add_argument("--pipeline", type=int, default=1)
-    parser.add_argument("--size", type=int, default=64, help="bytes of a value")
-    parser.add_argument("--keys", type=int, default=100_000)
-    parser.add_argument("--requests", type=int, default=100_000)
-    parser.add_argument("--rate", type=float, default=0, help="a second; 0: closed loop")
-    args = parser.parse_args(argv)
-    try:
-        result = Load(args).run()
-    except (OSError, ValueError) as error:
-        sys.stderr.write(f"generator: {error}\n")
-        return 1
-    sys.stdout.write(json.dumps(result) + "\n")
-    return 0
+@functools.lru_cache(maxsize=2)
+def _pool(protocol: Resp, workload: Workload) -> Iterator[bytes]:
+    """Endless pipelines over the keys in random order. Each run continues where the last ended."""
+    keys, depth = workload.keys, workload.depth
+    count = max(1, min(keys, POOL_REQUESTS_MAX) // depth) * depth
+    numbers = (n % keys for n in random.Random(1).sample(range(max(keys, count)), count))
+    commands = parse(REQUESTS[workload.name].text, workload.value_bytes)
+    return itertools.cycle(list(_pipelines(protocol.requests(commands, numbers), depth)))
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+def generate(port: int, protocol: Resp, workload: Workload, seconds: float, rate: float = 0) -> Run:
+    """Load a server for `seconds`, as fast as it answers or with `rate` requests per second.
+
+    Raises RuntimeError for an error reply, and OSError if the server is gone or silent.
+    """
+    commands = parse(REQUESTS[workload.name].text, workload.value_bytes)
+    pool, depth = _pool(protocol, workload), workload.depth
+    with _connect(port, protocol, commands, workload.clients, depth) as (poller, connections):
+        cpu_began, began = time.process_time(), time.perf_counter()
+        if rate:
+            latencies = _open_loop(poller, connections, pool, began + seconds, rate / depth)
+        else:
+            latencies = _closed_loop(poller, connections, pool, began + seconds)
+        seconds, cpu_seconds = time.perf_counter() - began, time.process_time() - cpu_began
+    run = summarize(latencies, seconds, depth)
+    return {**run, "generator_cpu_us": cpu_seconds / run["requests"] * 1e6}
+
+
+def fill(port: int, protocol: Resp, text: str, keys: int, value_bytes: int) -> None:
+    """Send a request for each number below `keys`. Number 0 gets it once more per connection."""
+    commands = parse(text, value_bytes)
+    depth = math.gcd(keys, FILL_DEPTH) if protocol.can_pipeline else 1
+    pipelines = _pipelines(protocol.requests(commands, range(keys)), depth)
+    with _connect(port, protocol, commands, FILL_CLIENTS, depth) as (poller, connections):
+        _closed_loop(poller, connections, pipelines, math.inf)
+
+
+def time_calls(call: Callable[[], object], seconds: float) -> Run:
+    """Make one call after the other for `seconds`."""
+    latencies: list[float] = []
+    began = now = time.perf_counter()
+    while not latencies or now < began + seconds:
+        call()
+        before, now = now, time.perf_counter()
+        latencies.append(now - before)
+    return summarize(latencies, now - began)
+
+
+def summarize(latencies: list[float], seconds: float, depth: int = 1) -> Run:
+    """Return the rate and the percentiles of round trips that had `depth` requests each."""
+    ordered, requests = sorted(latencies), len(latencies) * depth
+    run = {"requests": requests, "rate": requests / seconds}
+    for name, thousandths in (("p50_us", 500), ("p99_us", 990), ("p999_us", 999)):
+        run[name] = ordered[math.ceil(len(ordered) * thousandths / 1000) - 1] * 1e6
+    return run

@@ -1,186 +1,204 @@
-"""Which points are measured on which servers, at each level of thoroughness."""
+"""What each suite measures, and on which servers."""
 
 from __future__ import annotations
 
-import dataclasses
-import sys
-from collections.abc import Callable
+import importlib
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final
 
-from pyraft_fast.bench.foreign import Etcd, Pyraft, Pysyncobj
-from pyraft_fast.bench.model import Point
-from pyraft_fast.bench.peers import Ours, Redis, Server
-from pyraft_fast.bench.works import COMMANDS
+from pyraft_fast.bench import experiments, workloads
+from pyraft_fast.bench.generator import Run, time_calls
+from pyraft_fast.bench.processes import CpuMeter
+from pyraft_fast.bench.protocols import LOOPBACK, NUMBER, TIMEOUT_SECONDS
+from pyraft_fast.bench.servers import Redis, Server
+from pyraft_fast.bench.session import Session
+from pyraft_fast.bench.workloads import Workload
 
-ALWAYS: Final = ("--appendonly", "yes", "--appendfsync", "always")
-CAS_NODE: Final = "pyraft_fast.bench.cas_node"
-VALUE_BYTES_MAX: Final = 64 << 20  # caps the total size of large values
+REDIS: Final = ("redis-always", "redis")
+ONE_NODE: Final = (*REDIS, "ours-1")
+USUAL: Final = (*REDIS, "ours-1", "ours-3")
+PIPELINE: Final = 16
 PEER_KEYS: Final = 1000  # few, since some peers take a minute for more
-FOREIGN: Final = ("redis", "redis-always", "etcd", "pyraft-1", "pyraft-3", "pysyncobj")
-
-
-@dataclasses.dataclass(frozen=True)
-class Level:
-    """How much is measured: `--quick`, default or `--full`."""
-
-    seconds: float  # one run of one point on one server
-    rounds: int
-    keys: int  # the key space of GET and SET
-    many_keys: int  # for the memory, pause and restart measurements
-    tail_entries: int  # written after the snapshot that a restart begins with
-    pipelines: tuple[int, ...] = (1, 16)
-    shares: tuple[float, ...] = (0.1, 0.25, 0.5, 0.75, 0.9)
-    clients: tuple[int, ...] = (1, 10, 50, 200, 1000)
-    depths: tuple[int, ...] = (1, 2, 4, 8, 16, 32, 64, 128)
-    sizes: tuple[int, ...] = (16, 64, 256, 1024, 4096, 16_384, 65_536, 262_144, 1_048_576)
-    fills: tuple[int, ...] = (10_000, 100_000, 1_000_000)
-    nodes: tuple[int, ...] = (1, 3, 5, 7)
-    table_nodes: tuple[int, ...] = (1, 3, 5)
-    only: tuple[str, ...] = ()  # the default suites and scenes; empty for all
-
-
-LEVELS: Final = {
-    "quick": Level(
-        0.7, 2, 10_000, 50_000, 5_000, shares=(0.25, 0.5, 0.75), clients=(1, 50, 500),
-        depths=(1, 16, 128), sizes=(16, 4096, 1_048_576), fills=(10_000, 100_000), nodes=(1, 3),
-        table_nodes=(1, 3), only=("table", "latency", "start"),
-    ),
-    "default": Level(2.0, 3, 100_000, 1_000_000, 100_000),
-    "full": Level(
-        5.0, 5, 100_000, 1_000_000, 100_000, shares=(0.05, 0.1, 0.25, 0.5, 0.6, 0.7, 0.8, 0.9, 1.0),
-        clients=(1, 2, 5, 10, 20, 50, 100, 200, 500, 1000),
-        fills=(10_000, 100_000, 1_000_000, 5_000_000), nodes=(1, 2, 3, 4, 5, 6, 7),
-    ),
-}  # fmt: skip
-
-
-@dataclasses.dataclass(frozen=True)
-class Suite:
-    """Points to measure on several servers. `axis` is the variable on the chart's x axis."""
-
-    name: str
-    title: str
-    servers: tuple[str, ...]
-    points: tuple[Point, ...]
-    axis: str = ""  # "rate", "clients", "pipeline", "size", "filled", "nodes"; empty: a table only
-
-
-SUITES: Final = (
-    "table", "reads", "commands", "custom", "follower", "peers", "latency", "clients", "pipeline",
-    "value", "keys", "nodes",
+DATA_BYTES_MAX: Final = 64 << 20  # of all large values together
+COMMANDS: Final = (
+    "INCR", "MSET", "RPUSH and LPOP", "LRANGE", "SADD and SREM", "SISMEMBER", "ZINCRBY", "XADD",
+    "EVAL", "PUBLISH",
 )  # fmt: skip
+VALUE_TYPES: Final = {
+    "string of 64 bytes": workloads.SET,
+    "hash of 5 fields": workloads.NEW_HASH,
+    "set of 5 members": workloads.NEW_SET,
+    "sorted set of 5 members": workloads.NEW_ZSET,
+    "list of 5 elements": f"RPUSH list:{NUMBER} {' '.join(workloads.FIVE)}",
+    "element of a long list": f"RPUSH list a:{NUMBER}",
+}
 
 
-def suite(name: str, level: Level) -> Suite:
-    """Build a suite for a level. Raises KeyError if the name is not in SUITES."""
-    if name in _CURVES:
-        return _CURVES[name](level)
-    return _tables(level)[name]
+def _rates(session: Session, names: Sequence[str], rows: dict[str, Workload]) -> None:
+    with session.running(session.servers(names)) as servers:
+        for row, workload in rows.items():
+            able = [server for server in servers if server.supports(workload)]
+            session.compare(row, able, partial(_load, workload), "rate")
 
 
-def _tables(level: Level) -> dict[str, Suite]:
-    """The suites that are read as tables."""
-    depths = level.pipelines
+def _load(workload: Workload, server: Server, seconds: float, rate: float = 0) -> Run:
+    server.prepare(workload)
+    meter = CpuMeter(server.pids())
+    run = server.load(workload, seconds, rate)
+    return {**run, "cpu_us": meter.seconds() / run["requests"] * 1e6}
 
-    def each(name: str, *works: str, keys: int = level.keys) -> tuple[Point, ...]:
-        return tuple(Point(name, w, pipeline=p, keys=keys) for w in works for p in depths)
 
-    ours = tuple(f"ours-{n}" for n in level.table_nodes)
-    follower = tuple(
-        Point("follower", "SET", pipeline=p, keys=level.keys, via=via)
-        for p in depths
-        for via in ("leader", "follower")
+def _rows(*loads: Workload) -> dict[str, Workload]:
+    return {workload.describe(): workload for workload in loads}
+
+
+def _both_depths(keys: int, *names: str) -> dict[str, Workload]:
+    return _rows(*(Workload(name, keys, depth=depth) for name in names for depth in (1, PIPELINE)))
+
+
+def _table(session: Session) -> None:
+    load = partial(Workload, keys=session.options.keys)
+    rows = _rows(
+        *(load(name, clients=1) for name in ("GET", "SET", "transaction")),
+        *(load(name) for name in ("GET", "SET")),
+        *(load(name, depth=PIPELINE) for name in ("GET", "SET", "transaction", "HGETALL", "HSET")),
     )
-    made = (
-        Suite("table", "SET and GET", ("redis", "redis-always", *ours),
-              each("table", "SET", "GET")),
-        Suite("reads", "Reads by lease and local reads",
-              ("redis", "ours-3", "ours-3-lease", "ours-3-local"), each("reads", "GET")),
-        Suite("commands", "Other commands", ("redis-always", "ours-3"),
-              each("commands", *COMMANDS)),
-        Suite("custom", "A handler in plain Python beside SET", ("cas-3",),
-              each("custom", "SET", "CAS")),
-        Suite("follower", "Writes sent to a follower", ("ours-3",), follower),
-        Suite("peers", "Others that replicate",
-              ("redis-always", "ours-1", "ours-3", "etcd", "pyraft-1", "pyraft-3", "pysyncobj"),
-              each("peers", "SET", "GET", keys=PEER_KEYS)),
-    )  # fmt: skip
-    return {one.name: one for one in made}
+    _rates(session, USUAL, rows)
 
 
-def _latency(level: Level) -> Suite:
-    points = tuple(Point("latency", "SET", keys=level.keys, share=s) for s in level.shares)
-    servers = ("redis-always", "ours-1", "ours-3")
-    return Suite("latency", "Rate against latency of SET, open loop", servers, points, "rate")
+def _program(session: Session) -> None:
+    names = ["program-1", "program-3"]
+    try:
+        importlib.import_module("redis")
+        names[:0] = REDIS
+    except ImportError:
+        session.note("install redis-py to compare a program's own calls with it")
+    calls = (("read", False, None), ("read at lease", False, "lease"), ("write", True, None))
+    with session.running(session.servers(names)) as servers:
+        for title, is_write, level in calls:
+            for is_follower in (False, True):
+                row = f"a program's own {title}" + (", on a follower" if is_follower else "")
+                able = [
+                    s for s in servers if s.nodes > 1 or isinstance(s, Redis) or not is_follower
+                ]
+                measure = partial(_own_calls, is_write, level, is_follower)
+                session.compare(row, able, measure, "p50_us")
 
 
-def _clients(level: Level) -> Suite:
-    points = tuple(Point("clients", "SET", clients=c, keys=level.keys) for c in level.clients)
-    servers = ("redis-always", "ours-1", "ours-3")
-    return Suite("clients", "SET by number of clients", servers, points, "clients")
+def _own_calls(
+    is_write: bool, level: str | None, is_follower: bool, server: Server, seconds: float
+) -> Run:
+    """Time the calls of a program to its own node, or the same calls through redis-py."""
+    if not isinstance(server, Redis):
+        process = server.processes[server.node(is_follower)]
+        return dict(process.ask(is_write=is_write, level=level, seconds=seconds))
+    redis = importlib.import_module("redis")
+    try:
+        with redis.Redis(LOOPBACK, server.port(), socket_timeout=TIMEOUT_SECONDS) as client:
+            add, get = partial(client.incrby, "pen", 1), partial(client.get, "pen")
+            add()
+            return time_calls(add if is_write else get, seconds)
+    except redis.RedisError as error:
+        raise RuntimeError(error) from error
 
 
-def _pipeline(level: Level) -> Suite:
-    points = tuple(Point("pipeline", "SET", pipeline=p, keys=level.keys) for p in level.depths)
-    servers = ("redis-always", "ours-1", "ours-3")
-    return Suite("pipeline", "SET by depth of the pipeline", servers, points, "pipeline")
+def _latency(session: Session) -> None:
+    workload = Workload("SET", session.options.keys)
+    highest: dict[Server, float] = {}
+
+    def measure(percent: int, server: Server, seconds: float) -> Run:
+        if server not in highest:
+            highest[server] = _load(workload, server, session.options.seconds)["rate"]
+        return _load(workload, server, seconds, highest[server] * percent / 100)
+
+    with session.running(session.servers(USUAL)) as servers:
+        for percent in (10, 25, 50, 75, 90):
+            row = f"p99 of SET at {percent} % of the highest rate"
+            session.compare(row, servers, partial(measure, percent), "p99_us")
 
 
-def _value(level: Level) -> Suite:
-    points = tuple(
-        Point("value", "SET", size=s, keys=max(16, min(level.keys, VALUE_BYTES_MAX // s)))
-        for s in level.sizes
-    )
-    servers = ("redis-always", "ours-1", "ours-3")
-    return Suite("value", "SET by size of the value", servers, points, "size")
+def _reads(session: Session) -> None:
+    names = (*REDIS, "ours-3", "ours-3-lease", "ours-3-local")
+    _rates(session, names, _both_depths(session.options.keys, "GET"))
 
 
-def _keys(level: Level) -> Suite:
-    points = tuple(
-        Point("keys", work, pipeline=16, keys=count, filled=count)
-        for count in level.fills
-        for work in ("SET", "GET")
-    )
-    servers = ("redis", "ours-1")
-    return Suite("keys", "SET and GET by number of keys held", servers, points, "filled")
+def _commands(session: Session) -> None:
+    _rates(session, (*REDIS, "ours-3"), _both_depths(session.options.keys, *COMMANDS))
 
 
-def _nodes(level: Level) -> Suite:
-    points = tuple(
-        Point("nodes", work, pipeline=p, keys=level.keys)
-        for work in ("SET", "GET")
-        for p in level.pipelines
-    )
-    servers = tuple(f"ours-{n}" for n in level.nodes)
-    return Suite("nodes", "SET and GET by number of nodes", servers, points, "nodes")
+def _custom(session: Session) -> None:
+    _rates(session, ["cas_node-3"], _both_depths(session.options.keys, "SET", "CAS"))
 
 
-_CURVES: Final[dict[str, Callable[[Level], Suite]]] = {
+def _follower(session: Session) -> None:
+    load = partial(Workload, "SET", session.options.keys)
+    loads = (load(depth=d, is_on_follower=on) for d in (1, PIPELINE) for on in (False, True))
+    _rates(session, ["ours-3"], _rows(*loads))
+
+
+def _peers(session: Session) -> None:
+    names = (*USUAL, "etcd", "pyraft-1", "pyraft-3", "pysyncobj")
+    _rates(session, names, _both_depths(min(session.options.keys, PEER_KEYS), "SET", "GET"))
+
+
+def _nodes(session: Session) -> None:
+    names = (*USUAL, "ours-5", "ours-7")
+    _rates(session, names, _both_depths(session.options.keys, "SET", "GET"))
+
+
+def _clients(session: Session) -> None:
+    loads = (Workload("SET", session.options.keys, count) for count in (1, 10, 50, 200, 1000))
+    _rates(session, USUAL, _rows(*loads))
+
+
+def _pipeline(session: Session) -> None:
+    loads = (Workload("SET", session.options.keys, depth=2**power) for power in range(8))
+    _rates(session, USUAL, _rows(*loads))
+
+
+def _value(session: Session) -> None:
+    rows = {}
+    for size in (4**power for power in range(2, 11)):
+        keys = min(session.options.keys, DATA_BYTES_MAX // size)
+        rows[f"SET of {size:,} bytes"] = Workload("SET", keys, value_bytes=size)
+    _rates(session, USUAL, rows)
+
+
+def _keys(session: Session) -> None:
+    rows = {}
+    for keys in (max(1, session.options.many_keys // part) for part in (100, 10, 1)):
+        for name in ("SET", "GET") if session.has_memory_for(2 * keys) else ():
+            workload = Workload(name, keys, depth=PIPELINE)
+            rows[f"{workload.describe()}, {keys:,} keys"] = workload
+    _rates(session, ONE_NODE, rows)
+
+
+def _memory(session: Session) -> None:
+    if session.has_memory_for(session.options.many_keys):
+        for title, request in VALUE_TYPES.items():
+            session.each(ONE_NODE, partial(experiments.memory, title=title, request=request))
+
+
+SUITES: Final[dict[str, Callable[[Session], None]]] = {
+    "table": _table,
+    "program": _program,
+    "idle": lambda session: session.each(USUAL, experiments.idle),
+    "million": lambda session: session.each(USUAL, experiments.many_keys),
+    "failover": lambda session: session.each(["ours-3"], experiments.failover),
+    "start": lambda session: session.each(ONE_NODE, experiments.start),
+    "memory": _memory,
+    "pauses": lambda session: session.each(ONE_NODE, experiments.pauses),
+    "waiting": lambda session: session.each((*REDIS, "ours-3"), experiments.waiting),
     "latency": _latency,
     "clients": _clients,
     "pipeline": _pipeline,
     "value": _value,
     "keys": _keys,
+    "commands": _commands,
+    "custom": _custom,
+    "follower": _follower,
+    "reads": _reads,
     "nodes": _nodes,
+    "peers": _peers,
 }
-
-
-def server(name: str, peer_python: str = sys.executable) -> Server:
-    """A server by its name, not yet started. Raises KeyError for an unknown name."""
-    if name.startswith("ours-"):
-        words = name.split("-")
-        count = int(words[1])
-        title = f"pyraft-fast, {count} node{'s' if count > 1 else ''}"
-        if len(words) == 2:
-            return Ours(name, title, count)
-        return Ours(name, f"{title}, --reads {words[2]}", count, ("--reads", words[2]))
-    made: dict[str, Callable[[], Server]] = {
-        "redis": lambda: Redis(name, "redis, nothing on disk", ("--appendonly", "no")),
-        "redis-always": lambda: Redis(name, "redis, appendfsync always", ALWAYS),
-        "cas-3": lambda: Ours(name, "pyraft-fast with CAS, 3 nodes", 3, program=CAS_NODE),
-        "etcd": lambda: Etcd(name, 3),
-        "pyraft-1": lambda: Pyraft(name, 1, peer_python),
-        "pyraft-3": lambda: Pyraft(name, 3, peer_python),
-        "pysyncobj": lambda: Pysyncobj(name, 3, peer_python),
-    }
-    return made[name]()

@@ -1,106 +1,60 @@
-"""One pysyncobj node. The leader generates the load that an order file asks for.
+"""One node of PySyncObj, which reports its state or loads itself when asked on its input.
 
-    python syncobj_driver.py FOLDER SELF OTHER ...
+    python syncobj_driver.py SELF OTHER ...
 
-This script is self-contained, because it runs in whichever interpreter has pysyncobj. It uses three
-files in FOLDER: `leads` says whether this node is the leader, `order` (JSON: requests, in_flight,
-size, keys) starts a load, and `result` receives the figures.
+This script is self-contained, because it runs in whichever interpreter has PySyncObj.
 """
 
 from __future__ import annotations
 
 import json
-import os
+import queue
 import random
 import sys
-import threading
 import time
-from pathlib import Path
+from functools import partial
 from typing import Any
 
-POLL_SECONDS = 0.01
-STALL_SECONDS = 30.0
+TIMEOUT_SECONDS = 30
 
 
-def put(path: Path, text: str) -> None:
-    """Write a file so that readers see all of it or nothing."""
-    other = path.with_suffix(".new")
-    other.write_text(text)
-    os.replace(other, path)
+def load(data: Any, seconds: float, in_flight: int, keys: int, value_bytes: int) -> dict[str, Any]:
+    """Keep a number of writes in flight for `seconds`, and return their latencies."""
+    latencies: list[float] = []
+    errors: queue.SimpleQueue[object] = queue.SimpleQueue()  # one item when a writer ends
+    value, began = "x" * value_bytes, time.perf_counter()
+
+    def write() -> None:
+        key = f"key:{random.randrange(keys):012d}"
+        data.set(key, value, callback=partial(on_answer, time.perf_counter()))
+
+    def on_answer(sent: float, _: object, error: object) -> None:
+        latencies.append(time.perf_counter() - sent)
+        if error or time.perf_counter() > began + seconds:
+            errors.put(error)
+        else:
+            write()
+
+    for _ in range(in_flight):
+        write()
+    for _ in range(in_flight):
+        if error := errors.get(timeout=seconds + TIMEOUT_SECONDS):
+            raise RuntimeError(f"a write failed with error {error}")
+    return {"latencies": latencies, "seconds": time.perf_counter() - began}
 
 
-class Load:
-    """A closed loop with a fixed number of sets in flight."""
-
-    def __init__(self, data: Any, order: dict[str, int]) -> None:
-        self._data = data
-        self._order = order
-        self._value = "x" * order["size"]
-        self._dice = random.Random(1)
-        self._lock = threading.Lock()
-        self._sent = 0
-        self._failed = 0
-        self._done = threading.Event()
-        self.latencies: list[float] = []
-
-    def run(self) -> dict[str, Any]:
-        """Run the load, and return the result as plain data."""
-        began = time.perf_counter()
-        for _ in range(min(self._order["in_flight"], self._order["requests"])):
-            self._send()
-        while not self._done.wait(1.0):
-            if time.perf_counter() - began > STALL_SECONDS and not self.latencies:
-                break
-        seconds = time.perf_counter() - began
-        ordered = sorted(self.latencies)
-        found: dict[str, Any] = {"rate": len(ordered) / seconds, "failed": self._failed}
-        for name, share in (("p50_ms", 0.5), ("p99_ms", 0.99), ("p999_ms", 0.999)):
-            rank = min(len(ordered) - 1, int(len(ordered) * share))
-            found[name] = ordered[rank] * 1e3 if ordered else None
-        return found
-
-    def _send(self) -> None:
-        with self._lock:
-            if self._sent >= self._order["requests"]:
-                return
-            self._sent += 1
-            key = f"key:{self._dice.randrange(self._order['keys']):012d}"
-        began = time.perf_counter()
-
-        def answered(_: object, error: object) -> None:
-            if error:
-                self._failed += 1
-            else:
-                self.latencies.append(time.perf_counter() - began)
-            if len(self.latencies) + self._failed == self._order["requests"]:
-                self._done.set()
-            else:
-                self._send()
-
-        self._data.set(key, self._value, callback=answered)
-
-
-def main() -> int:
-    """Run the node until it is ended."""
+def main() -> None:
+    """Run the node until its input ends."""
     from pysyncobj import SyncObj  # type: ignore[import-not-found]
     from pysyncobj.batteries import ReplDict  # type: ignore[import-not-found]
 
-    folder, me, others = Path(sys.argv[1]), sys.argv[2], sys.argv[3:]
     data = ReplDict()
-    node = SyncObj(me, others, consumers=[data])
-    leads = ""
-    while True:
-        now = "yes" if node.isReady() and str(node._getLeader()) == me else "no"
-        if now != leads:
-            put(folder / "leads", now)
-            leads = now
-        order = folder / "order"
-        if order.exists():
-            asked = json.loads(order.read_text())
-            order.unlink()
-            put(folder / "result", json.dumps(Load(data, asked).run()))
-        time.sleep(POLL_SECONDS)
+    node = SyncObj(sys.argv[1], sys.argv[2:], consumers=[data])
+    for question in map(json.loads, sys.stdin):
+        state = {"is_ready": node.isReady(), "is_leader": str(node._getLeader()) == sys.argv[1]}
+        sys.stdout.write(json.dumps(load(data, **question) if question else state) + "\n")
+        sys.stdout.flush()
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

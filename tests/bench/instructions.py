@@ -41,7 +41,7 @@ class Notes(Machine):
 raise SystemExit(raft.make_default_node(machines=[Notes]).run())
 """
 # For each workload: the commands for one key, and their replies.
-WORKS = {
+WORKLOADS = {
     "SET": (lambda key: [["SET", key, VALUE]], OK),
     "GET": (lambda key: [["GET", key]], f"${len(VALUE)}\r\n{VALUE}\r\n".encode()),
     "EVALSHA": (lambda key: [["EVALSHA", SHA, 1, key, VALUE]], OK),
@@ -56,7 +56,7 @@ CALLGRIND = "valgrind", "-q", "--tool=callgrind", "--instr-atstart=no", "--callg
 
 
 def load(process, clients, name, depth, rounds):
-    commands_for, reply = WORKS[name]
+    commands_for, reply = WORKLOADS[name]
     expected = reply * depth
     for _ in range(rounds):
         process.send_signal(signal.SIGSTOP)
@@ -100,7 +100,7 @@ def main():
         address = "127.0.0.1", node.port
         clients = [stack.enter_context(socket.create_connection(address)) for _ in range(CLIENTS)]
         control(process, "--instr=on")
-        for name in WORKS:
+        for name in WORKLOADS:
             for depth in (1, 16):
                 print(measure(process, folder, clients, name, depth), flush=True)
         for name in ("SET", "EVALSHA", "machine"):

@@ -26,10 +26,10 @@ def name(number):
 
 
 def write(made, first, count, over):
-    dice, written, times = Random(first), Counter(), []
+    rng, written, times = Random(first), Counter(), []
     with made.client() as client:
         while not over.is_set():
-            key, began = name(dice.randrange(first, count, CLIENTS)), time.monotonic()
+            key, began = name(rng.randrange(first, count, CLIENTS)), time.monotonic()
             written[key] += 1
             assert client.incr(key) == written[key]
             times.append(time.monotonic() - began)
