@@ -202,7 +202,7 @@ cdef class Batch:
         return self.out.used
 
     def add_all(self, commands):
-        """Append several (offset, words), or none of them. Raises as `add`."""
+        """Append several (offset, words), or none of them. Returns and raises as `add`."""
         cdef Py_ssize_t used = self.out.used
         cdef Py_ssize_t count = self.count
         try:
@@ -212,6 +212,7 @@ cdef class Batch:
             self.out.used = used
             self.count = count
             raise
+        return self.out.used
 
     def peek(self):
         """The payload so far, as bytes."""

@@ -119,9 +119,11 @@ cdef int put_line(Out* out, char lead, bytes line) except -1:
 
 
 cdef int put_status(Out* out, object text) except -1:
-    line = utf8(text)
-    if b"\r" in line or b"\n" in line:
-        return put_bulk(out, PyBytes_AS_STRING(line), PyBytes_GET_SIZE(line))
+    cdef bytes line = utf8(text)
+    cdef char byte
+    for byte in line:
+        if byte == 13 or byte == 10:
+            return put_bulk(out, PyBytes_AS_STRING(line), PyBytes_GET_SIZE(line))
     return put_line(out, 43, line)  # '+'
 
 

@@ -216,7 +216,7 @@ class World:
         )
         self.front.clock = self.time
         self.front.reader.holder = SimpleNamespace(hold=self.hold)  # type: ignore[assignment]
-        self.front.watching = SimpleNamespace(leave=lambda client: None)
+        self.front.watching = SimpleNamespace(by_client={}, leave=lambda client: None)
         self.call = Caller(self)
         self.lines: list[Any] = []
         self.slots = [self.connect() for _ in range(3)]

@@ -73,6 +73,8 @@ cdef class Connection(Origin):
     cdef bint _may_write(self, Row row, list words) except -1
     @cython.locals(times=Py_ssize_t, weight=Py_ssize_t)
     cdef bint _has_room_for(self, Row row, list words) except -1
+    @cython.locals(row=Row, words=list, writes=Py_ssize_t, weight=Py_ssize_t)
+    cpdef bint reserve_replies(self, list commands) except -1
     cdef Py_ssize_t _weight(self, Row row, list words) except? -1
     @cython.locals(full=bint, want=bint)
     cdef _update_reading(self)
@@ -84,6 +86,11 @@ cdef class Connection(Origin):
     cpdef flush(self)
     @cython.locals(is_small=bint, is_last=bint, size=Py_ssize_t)
     cdef bint _send(self, transport) except -1
+    @cython.locals(due=Py_ssize_t)
+    cpdef reply(self, value, source=*)
+    cdef emit_late(self)
+    cpdef emit(self, value, source=*)
+    cdef bint _control(self, dict value, source) except -1
 
 
 cdef class Fanout(Origin):

@@ -48,7 +48,6 @@ logger = logging.getLogger(__name__)
 TAKE_MAX = 1024  # commands taken from the parser at a time
 SMALL_OUTPUT_BYTES = 4096
 WEIGHED_ONE_IN: Final = 4  # how often the reply size of a single-key write is estimated
-CONTROLS: Final = frozenset({"bypass", "quit", "quit_after_send"})
 
 
 class Connection(Origin):
@@ -123,6 +122,7 @@ class Connection(Origin):
             self.counts_from = self.front.loop.time()
             self.front.proposer.propose_queued(self)
         self.late.clear()
+        self.late_at = 0
         self.held = []
         self.has_input = False
         self.transaction = None
@@ -259,6 +259,7 @@ class Connection(Origin):
             elif row.is_long is not None and self.transaction is None and row.is_long(words):
                 row = in_steps(row, self.level, front.calls)
             if self.transaction is not None:
+                group = reader.run_joined(self, group)
                 if not self.transaction.accept(self, row, words):
                     break
             elif row.read:
@@ -385,6 +386,24 @@ class Connection(Origin):
             return False
         self.due_bytes += weight
         self.unweighed = 0
+        return True
+
+    def reserve_replies(self, commands: list[tuple[Row, list[str]]]) -> bool:
+        """Whether a transaction can join the open batch, as `_may_write` decides for one write."""
+        writes = weight = 0
+        for row, words in commands:
+            writes += row.write
+            if row.weigh is not None and len(words) >= row.weigh_least:
+                weight += self._weight(row, words)
+        if not writes:
+            return True
+        if len(self.reads) + len(commands) - writes > self.front.proposer.rides_left(self):
+            return False
+        if self.waiting:
+            weight += self.due_bytes
+        if weight > bounds.due_bytes_max:
+            return False
+        self.due_bytes = weight
         return True
 
     def _weight(self, row: Row, words: list[str]) -> int:
@@ -548,23 +567,25 @@ class Connection(Origin):
     def reply(self, value: Any, source: Any = None) -> None:
         """Answer the newest command, after any earlier answers. `source` is its handler's row."""
         if self.waiting:
-            self.late.append((self.answered + self.waiting, value))
-            self.late_at = self.late[0][0]
+            due = self.answered + self.waiting
+            self.late_at = self.late_at or due
+            self.late.append((due, value))
         else:
             self.emit(value, source)
 
     def emit_late(self) -> None:
-        late, answered = self.late, self.answered
-        while late and late[0][0] <= answered:
-            self.emit(late.popleft()[1])
-        self.late_at = late[0][0] if late else 0
+        late = self.late
+        while 0 < self.late_at <= self.answered:
+            value = late.popleft()[1]
+            self.late_at = late[0][0] if late else 0
+            self.emit(value)
 
     def emit(self, value: Any, source: Any = None) -> None:
         if self.transport is None:
             return
         if self.wants_details and not self.caller.is_restricted:
             value = with_details(value)
-        if value.__class__ is dict and len(value) == 1 and self._control(value, source):
+        if type(value) is dict and len(value) == 1 and self._control(value, source):
             return
         if self.mute:
             if self.mute == SKIP:
@@ -574,15 +595,14 @@ class Connection(Origin):
 
     def _control(self, value: dict[Any, Any], source: Any) -> bool:
         """Obey a one-key control dict of a handler; False when it is an ordinary map."""
-        ((key, wanted),) = value.items()
-        if not isinstance(key, str) or key not in CONTROLS:
-            return False
-        if key == "bypass":
-            raw = wanted if isinstance(wanted, (bytes, bytearray)) else str(wanted).encode()
-            self.out += raw
+        if "bypass" in value:
+            raw = value["bypass"]
+            self.out += raw if isinstance(raw, (bytes, bytearray)) else str(raw).encode()
             return True
-        if key == "quit_after_send":
-            encode_into(self.out, wanted, self.proto, source)
+        if "quit_after_send" in value:
+            encode_into(self.out, value["quit_after_send"], self.proto, source)
+        elif "quit" not in value:
+            return False
         self.mute = MUTE  # commands that were pipelined behind it get no answer
         self.close()
         return True

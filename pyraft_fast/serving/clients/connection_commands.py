@@ -167,11 +167,12 @@ def select(connection: Connection, words: Words) -> Any:
 
 @COMMANDS.connection(
     "MULTI", "1.2.0", "Begins a transaction: commands wait for EXEC.", group="transactions",
-    in_multi=True, fast=True, before_joining=True,
+    in_multi=True, at_once=True, fast=True, before_joining=True,
 )  # fmt: skip
 def multi(connection: Connection, words: Words) -> Any:
     if connection.transaction is not None:
         raise CommandError("MULTI calls can not be nested")
+    connection.last_command = "multi"
     connection.transaction = Transaction(connection)
     return OK
 

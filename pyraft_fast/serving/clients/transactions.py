@@ -4,6 +4,9 @@ Each command is checked as far as possible without data, and answered with QUEUE
 all into one batch, which every node applies in one go. Reads ride in that batch at their positions.
 A transaction with only reads runs as a single read, at the connection's read level.
 
+A short transaction of data commands is pipelined like a single command. Any other one waits for its
+client's earlier commands, and holds back the later ones until it is answered.
+
 As in Redis, a failing command undoes none of the others. After WATCH, the whole transaction becomes
 one conditional command in the log (see `watching`).
 """
@@ -32,9 +35,9 @@ from pyraft_fast.limits import (
 )
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.serving.clients.parked import Parked
+from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
-from pyraft_fast.sharding.router import Router
 from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.data.databases import database_at, inside
 from pyraft_fast.worker.gate import WAIT
@@ -59,17 +62,20 @@ class Transaction(Origin):
     """
 
     def __init__(self, connection: Connection) -> None:
-        super().__init__()
+        Origin.__init__(self)
         self.connection = connection
+        self._front = connection.front
         self.level = connection.level
         self.offset = connection.offset  # of the database that the next command works in
         self.commands: list[tuple[Row, list[str]]] = []
-        self._costly: list[tuple[Row, list[str]]] = []  # those whose work depends on the data
+        self._priced = 0  # how many of them do work that depends on the data
+        self._has_data_commands_only = True
         self.is_broken = False  # a command was refused, so EXEC is, too
         self._nbytes = 0
         self._answered = 0  # of the commands; `out` has their answers
-        self._instead: Any = None  # replaces all answers: an error, or nil
-        self._is_read = False  # all of it is one read, which returns a list
+        self._instead: Any = None  # replaces the answers in `out`, as an error or nil does
+        self._is_read = False  # all of it is one read, which returns the whole reply
+        self._is_pipelined = False  # the client's later commands do not wait for it
         self._is_awaited = False  # the connection is blocked until EXEC is answered
         self._watch: Watch | None = None  # that must be intact
         self.slot: int | None = None  # of its keys, if there are several groups
@@ -81,38 +87,47 @@ class Transaction(Origin):
         try:
             if row.name == "exec":
                 return self._exec()
-            if row.spec.in_multi:
-                connection.run_alone(row, words)
-            else:
+            if not row.spec.in_multi:
                 self._add(row.whole, words)  # no command waits inside a transaction
                 connection.reply(QUEUED)
+            elif connection.waiting:
+                return False
+            else:
+                connection.run_alone(row, words)
         except RaftException as error:
             self.is_broken = True
             connection.reply(error)
         return True
 
     def _add(self, row: Row, words: list[str]) -> None:
-        function, connection = row.function, self.connection
+        spec = row.spec
         if row.name == ONCE:
             raise CommandError("RAFT.ONCE carries one write, and is not for transactions")
-        if row.spec.subcommands:
-            _check_subcommand(row.spec, words)
-        if row.name == SELECT and row.connection:
-            row = self._select(row, words)
-        elif not (row.write or row.read):
-            if not (row.at_once or row.spec.chosen_by(words).inline):
-                raise CommandError("Command not allowed inside a transaction")
-            subject = connection if row.connection else connection.front.host
-            row = row.as_read(lambda _, words: _at_once(function(subject, words)))
-        self._nbytes += sum(map(len, words))
+        if spec.subcommands:
+            _check_subcommand(spec, words)
+        if not (row.write or row.read):
+            row = self._as_read(row, words)
+            self._has_data_commands_only = False
+        for word in words:
+            self._nbytes += len(word)
         if len(self.commands) >= TRANSACTION_COMMANDS_MAX or self._nbytes > COMMAND_BYTES_MAX:
             raise CommandError(
                 f"a transaction has at most {TRANSACTION_COMMANDS_MAX:,} commands and "
                 f"{COMMAND_BYTES_MAX:,} bytes"
             )
         self.commands.append((row, words))
-        if row.spec.price is not None:
-            self._costly.append((row, words))
+        if spec.price is not None:
+            self._priced += 1
+
+    def _as_read(self, row: Row, words: list[str]) -> Row:
+        """Turn a command about the connection or the node into a read, to run at its position."""
+        if row.name == SELECT and row.connection:
+            return self._select(row, words)
+        if not (row.at_once or row.spec.chosen_by(words).inline):
+            raise CommandError("Command not allowed inside a transaction")
+        function = row.function
+        subject = self.connection if row.connection else self._front.host
+        return row.as_read(lambda _, words: _at_once(function(subject, words)))
 
     def _select(self, row: Row, words: list[str]) -> Row:
         """A queued SELECT applies to later queued commands at once, and to the client at EXEC."""
@@ -130,103 +145,146 @@ class Transaction(Origin):
         return row.as_read(enter)
 
     def _exec(self) -> bool:
-        connection, front = self.connection, self.connection.front
+        connection, front = self.connection, self._front
+        is_watched = connection in front.watching.by_client
+        self._is_pipelined = not is_watched and self._may_pipeline()
+        if connection.waiting and not self._is_pipelined:
+            return False
         verdict = self._admit_again()
         if verdict is WAIT or (verdict is None and front.proposer.full):
             connection.caller.is_queueing = True
             connection.hold()
             return False
-        watched = discard(connection)
+        connection.transaction = None
+        watched = front.watching.leave(connection) if is_watched else None
         if verdict is not None or not (self.commands or watched):
             connection.reply([] if verdict is None else verdict)
             return True
+        writes = False
         for row, _ in self.commands:
             row.tally.calls += 1
-        writes = any(row.write for row, _ in self.commands)
+            writes = writes or row.write
         # If the slot moves before the batch is applied, each command with a key refuses to run.
         # A PUBLISH among them would run anyway, so then the transaction needs a check of its own.
         if watched is not None or (writes and self.slot is not None and not self._all_have_keys):
             self._watch = front.watching.propose(self, watched)
+            connection.expect(1)
         elif writes:
-            front.proposer.write_together(self, self.commands)
+            front.proposer.write_together(self, connection, self.commands)
+        elif self._is_pipelined:
+            front.reader.read(connection, self._as_one_read(), ["exec"])
         else:
             self._is_read = True
-            front.reader.read(self, _as_one(self.commands, front.rows.router, self.slot), ["exec"])
-        if self.waiting:
-            self._is_awaited = True
-            connection.block()
-        else:
-            connection.reply(self._reply())
+            front.reader.read(self, self._as_one_read(), ["exec"])
+            if not self.waiting:
+                connection.reply(self._reply())
+                return True
+            connection.expect(1)
+        if not self._is_pipelined:
+            self._is_awaited = connection.blocked = True
         return True
+
+    def _may_pipeline(self) -> bool:
+        """Whether it can be in flight together with other commands of its client.
+
+        That excludes one that changes the connection, is priced from the present data, may need a
+        check of its slot, must be answered before an invalidation, or may have a large reply.
+        """
+        connection, front = self.connection, self._front
+        return (
+            self._has_data_commands_only
+            and self._priced <= 1
+            and front.gate.router is None
+            and connection.rows is front.rows
+            and len(self.commands) <= bounds.batch_reads_max
+            and connection.reserve_replies(self.commands)
+        )
 
     def _admit_again(self) -> Any:
         """The gate's verdict at EXEC: the node and the user's rules may have changed by now."""
+        front, caller = self._front, self.connection.caller
+        caller.is_queueing = False
         if self.is_broken:
             return ExecAbort("Transaction discarded because of previous errors.")
-        front, caller = self.connection.front, self.connection.caller
-        caller.is_queueing = False
         for at, (row, words) in enumerate(self.commands):
             verdict = front.gate.admit(caller, row, words)
-            if isinstance(verdict, OutOfMemory):
+            if verdict is None:
+                if caller.is_restricted:
+                    self.commands[at] = front.permissions.signed(self.connection, row, words)
+            elif isinstance(verdict, OutOfMemory):
                 return ExecAbort(f"Transaction discarded because of: {verdict.wire()}")
-            if isinstance(verdict, (NoPerm, CommandError)):  # as in Redis, the others still run
+            elif isinstance(verdict, (NoPerm, CommandError)):  # as in Redis, the others still run
                 self.commands[at] = row.failing(verdict), words
-            elif verdict is not None:
+            else:
                 return verdict
-            elif caller.is_restricted:
-                self.commands[at] = front.permissions.signed(self.connection, row, words)
         if front.gate.router is not None:
             try:
                 self.slot, self._all_have_keys = front.rows.router.common_slot(self.commands)
             except CrossSlot as error:
                 return error
-        if len(self._costly) > 1 and _steps_of(self._costly, front.host) > TRANSACTION_STEPS_MAX:
+        if self._priced > 1 and _steps_of(self.commands, front.host) > TRANSACTION_STEPS_MAX:
             return ExecAbort(
                 "Transaction discarded because of: its commands would hold up the cluster for too "
                 "long; send them in several transactions"
             )
         return front.gate.unavailable()
 
+    def _as_one_read(self) -> Row:
+        together = Row("exec", self._run_reads, 1, UNLIMITED, {})
+        together.read = True
+        return together
+
+    def _run_reads(self, host: Any, _: Any) -> Any:
+        """Run a transaction that only reads, and return its reply. Each read can fail alone."""
+        if self.slot is not None:
+            self._front.rows.router.check(self.slot)
+        for row, words in self.commands:
+            self.encode(row.perform(host, words))
+        return self._reply()
+
     def deliver(self, value: Any, source: Any) -> None:
-        if self._instead is not None:
-            return
+        if self._instead is None:
+            self._keep(value)
+        if self._is_pipelined and not self.waiting:
+            # The client's next answer may follow in this very batch, so we cannot wait to settle.
+            self.connection.take(self._reply(), None)
+            self.connection.wake(self._front.proposer.dirty)
+
+    def _keep(self, value: Any) -> None:
         if self._watch is not None:
             if not isinstance(value, list):  # else the answers are in `out`
                 self._instead = value
+        elif self._is_read:
+            self._instead = value
         elif self.slot is not None and isinstance(value, REDIRECTIONS):
             self._instead = value  # the slot has moved, so none of the commands runs
-        elif not self._is_read:
-            self.encode(value)
-        elif isinstance(value, list):
-            for each in value:
-                self.encode(each)
         else:
-            self._instead = value
+            self.encode(value)
 
     def encode(self, value: Any) -> None:
         """Encode the next answer, or an error if the reply grows too large."""
-        row, begin = self.commands[self._answered][0], len(self.out)
+        row, begin, proto = self.commands[self._answered][0], len(self.out), self.connection.proto
         self._answered += 1
         if isinstance(value, Wait):
             value = value.at_once
-        encode_into(self.out, value, self.connection.proto, row)
+        encode_into(self.out, value, proto, row)
         if len(self.out) > REPLY_BYTES_MAX:
             del self.out[begin:]
             error = f"the answers of a transaction have at most {REPLY_BYTES_MAX:,} bytes"
-            encode_into(self.out, CommandError(error), self.connection.proto, row)
+            encode_into(self.out, CommandError(error), proto, row)
 
     def refuse(self, error: RaftException) -> None:
         """A write's error wins over a read's TRYAGAIN, because the write may have happened."""
         if self._instead is None or not isinstance(error, TryAgain):
             self._instead = error
         if self._watch is not None:
-            self.connection.front.watching.forget(self._watch)
-        super().refuse(error)
+            self._front.watching.forget(self._watch)
+        Origin.refuse(self, error)
 
     def proceed(self) -> None:
         """Answer EXEC when the last command is answered."""
         if self.reads:
-            self.connection.front.reader.run_reads(self)
+            self._front.reader.run_reads(self)
         if self._is_awaited and not self.waiting:
             self._is_awaited = False
             self.connection.unblock(self._reply(), None)
@@ -234,7 +292,7 @@ class Transaction(Origin):
     def _reply(self) -> Any:
         if self._instead is not None or self.connection.mute:
             return self._instead
-        return {"bypass": b"*%d\r\n" % self._answered + self.out}
+        return {"bypass": f"*{self._answered}\r\n".encode("ascii") + self.out}
 
 
 def _check_subcommand(spec: CommandSpec, words: list[str]) -> None:
@@ -267,19 +325,6 @@ def _steps_of(commands: list[tuple[Row, list[str]]], host: Any) -> int:
             named = [spec.alias_of or spec.name, *words[1:]]
             steps += min(spec.price(context, named, None), COMMAND_STEPS_MAX)
     return steps
-
-
-def _as_one(reads: list[tuple[Row, list[str]]], router: Router, slot: int | None) -> Row:
-    """Combine several reads into one. Each can fail on its own."""
-
-    def function(host: Any, _: Any) -> list[Any]:
-        if slot is not None:
-            router.check(slot)
-        return [row.perform(host, words) for row, words in reads]
-
-    together = Row("exec", function, 1, UNLIMITED, {})
-    together.read = True
-    return together
 
 
 def discard(connection: Connection) -> Watched | None:

@@ -45,7 +45,7 @@ class Watching:
         watches = front.host.store.watches
         watches.execute = self._execute
         watches.counts = self._counts
-        self._by_client: dict[Connection, Watched] = {}
+        self.by_client: dict[Connection, Watched] = {}
         self._waiting: dict[Watch, Transaction] = {}  # their EXEC is in flight
         self._number = 0
 
@@ -58,7 +58,7 @@ class Watching:
             error = nowhere()
         if error is not None:
             raise error
-        known = self._by_client.get(client)
+        known = self.by_client.get(client)
         nbytes = cost_of(keys) + (0 if known is None else known.nbytes)
         if nbytes > WATCH_BYTES_MAX:
             raise CommandError(f"a client can watch at most {WATCH_BYTES_MAX:,} bytes of keys")
@@ -70,7 +70,7 @@ class Watching:
         words = [WATCH, list(known.watch), keys, is_new, *((number,) if number else ())]
         proposer.write(client, words, SYSTEM_OFFSET)
         databases = (*known.databases, number) if is_new else known.databases
-        self._by_client[client] = Watched(known.watch, nbytes, databases)
+        self.by_client[client] = Watched(known.watch, nbytes, databases)
 
     def _new(self) -> Watched:
         self._number += 1
@@ -79,7 +79,7 @@ class Watching:
 
     def leave(self, client: Connection) -> Watched | None:
         """Remove and return a client's watch."""
-        return self._by_client.pop(client, None)
+        return self.by_client.pop(client, None)
 
     def propose(self, transaction: Transaction, watched: Watched | None) -> Watch:
         """Log a transaction that runs only if its watch is intact and its slot is still here.
@@ -106,9 +106,9 @@ class Watching:
     def second_passed(self) -> None:
         """Propose removing this node's unused watches."""
         clients, proposer = self._front.clients, self._front.proposer
-        for client in [one for one in self._by_client if one.id not in clients]:
-            del self._by_client[client]
-        used = {watched.watch for watched in self._by_client.values()}
+        for client in [one for one in self.by_client if one.id not in clients]:
+            del self.by_client[client]
+        used = {watched.watch for watched in self.by_client.values()}
         incarnation = self._shard.applier.incarnation
         known = [store.watches.of(incarnation) for store in self._databases.all()]
         unused = {watch for watches in known for watch in watches} - used

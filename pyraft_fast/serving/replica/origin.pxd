@@ -17,8 +17,10 @@ cdef class Origin:
     cdef public bytearray out
     cdef public bint writing_paused
 
+    cpdef expect(self, Py_ssize_t count)
     cdef wrote(self, long long serial, Py_ssize_t count)
     cdef rode(self)
+    cdef count_rides(self, Py_ssize_t count)
     cpdef queue_read(self, group, Row row, words)
     cpdef bint may_read(self) except -1
     cdef pop_read(self, Row row)

@@ -52,6 +52,10 @@ class Origin:
         self.rides += 1
         self.waiting += 1
 
+    def count_rides(self, count: int) -> None:
+        """Its newest write is a transaction that includes `count` reads."""
+        self.rides += count
+
     def queue_read(self, group: Any, row: Row, words: Any) -> None:
         """A read, or a write that is likely to change nothing, waits for the round of `group`."""
         _append(self.reads, (group, row, words))

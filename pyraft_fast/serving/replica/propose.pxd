@@ -5,6 +5,7 @@ from pyraft_fast._system cimport monotonic_ns
 from pyraft_fast.serving.replica.batches cimport OpenBatch, SentBatch
 from pyraft_fast.serving.replica.bounds cimport Bounds
 from pyraft_fast.serving.replica.origin cimport Origin
+from pyraft_fast.serving.replica.row cimport Row
 from pyraft_fast.serving.replica.timing cimport Tally, Times
 
 cdef Bounds bounds
@@ -47,6 +48,8 @@ cdef class Proposer:
     cpdef Py_ssize_t rides_left(self, Origin origin) except? -1
     cpdef bint may_ride(self, Origin origin) except -1
     cpdef ride(self, Origin origin, row, words)
+    @cython.locals(row=Row, writes=list, nbytes=Py_ssize_t)
+    cpdef write_together(self, Origin origin, Origin sender, list commands)
     cdef _first(self, OpenBatch batch)
     cdef _schedule(self)
     @cython.locals(count=Py_ssize_t)

@@ -144,27 +144,34 @@ class Proposer:
         self.open.ops.append(Ride(origin, row, words))
         origin.rode()
 
-    def write_together(self, origin: Origin, commands: Sequence[tuple[Row, list[str]]]) -> None:
+    def write_together(
+        self, origin: Origin, sender: Origin, commands: list[tuple[Row, list[str]]]
+    ) -> None:
         """Put writes and reads into one batch, with nothing between them.
 
-        Raises CommandError, without any effect, if they do not fit.
+        `origin` gets their answers. Among the other commands of `sender`, they count as one write.
+        Raises CommandError, and proposes none of them, if they do not fit.
         """
-        writes = [(row.offset, words) for row, words in commands if row.write]
+        if sender.idle_writes:
+            self.propose_queued(sender)
+        writes = []
+        for row, words in commands:
+            if row.write:
+                writes.append((row.offset, words))
         try:
-            self.open.commands.add_all(writes)
+            nbytes = self.open.commands.add_all(writes)
         except CommandError:
             if not self.open.ops:
                 raise
             self._close()  # they may fit into one of their own
-            self.open.commands.add_all(writes)
+            nbytes = self.open.commands.add_all(writes)
         batch = self.open
-        if not batch.ops:
-            self._first(batch)
-        batch.ops.extend(
-            origin if row.write else Ride(origin, row, words) for row, words in commands
-        )
+        self._enter(sender, batch, 1)
+        sender.count_rides(len(commands) - len(writes))
+        for row, words in commands:
+            batch.ops.append(origin if row.write else Ride(origin, row, words))
         origin.expect(len(commands))
-        self._close_full(batch, batch.commands.nbytes)
+        self._close_full(batch, nbytes)
 
     def write_ahead(self, words: Sequence[Any], offset: int) -> None:
         """Queue a write ahead of all unsent ones. Its answer is dropped."""
