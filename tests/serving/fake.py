@@ -29,6 +29,7 @@ from pyraft_fast.serving.process.engine import Engine
 from pyraft_fast.serving.process.service import Service
 from pyraft_fast.serving.replica import propose, reads
 from pyraft_fast.serving.replica.consensus_link import Events, Request
+from pyraft_fast.serving.replica.propose import Shortcut
 from pyraft_fast.settings import Settings
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.data.store import Store
@@ -93,6 +94,7 @@ class FakeConsensus:
     """Responds like a consensus process, but runs in the serving loop."""
 
     pid = 4242
+    shortcut: Shortcut | None = None
 
     def __init__(self, log: FakeLog, loop: asyncio.AbstractEventLoop, events: Events) -> None:
         self.log = log

@@ -1,6 +1,8 @@
+cimport cython
+
 from pyraft_fast.serving.replica.reader cimport Reader
 from pyraft_fast.serving.replica.row cimport Row
-from pyraft_fast.worker.gate cimport Caller
+from pyraft_fast.worker.gate cimport Caller, Gate
 
 
 cdef class Calls:
@@ -10,8 +12,11 @@ cdef class Calls:
     cdef object _rows
     cdef object _retry_later
     cdef Caller _program
+    cdef Caller _borrower
     cdef Caller _resuming
 
+    @cython.locals(row=Row, gate=Gate, is_sent=bint)
+    cpdef bint send_lent(self, call, double now) except -1
     cdef bint _try(self, call) except -1
     cdef _queue(self, call, Row row)
     cdef _write(self, call, offset)

@@ -11,7 +11,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.limits import CALLS_MAX, LEADERLESS_SECONDS_MAX
 from pyraft_fast.protocol.replies import NIL_ARRAY
 from pyraft_fast.serving.replica.origin import Origin
-from pyraft_fast.serving.replica.reader import Reader
+from pyraft_fast.serving.replica.reader import IDLE_SCORE_MIN, Reader
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.serving.replica.rows import Rows
 from pyraft_fast.worker.data.copies import handed_out
@@ -54,8 +54,7 @@ class Call(Origin):
             self.calls.reader.run_reads(self)
         if self.value is not NO_ANSWER:
             value, self.value = self.value, NO_ANSWER
-            holder = None if self.calls is None else self.calls.reader.holder
-            if holder is None or not holder.hold(self, value):
+            if self.calls is None or self.calls.lets_go(self, value):
                 self.finish(value)
 
     def finish(self, value: Any) -> None:
@@ -77,7 +76,7 @@ class Call(Origin):
 
 
 class Calls:
-    """Takes calls through the gate, in their order. Loop thread only."""
+    """Takes calls through the gate, in their order. Loop thread only, except for `send_lent`."""
 
     def __init__(self, rows: Rows, reader: Reader, retry_later: Callable[[], None]) -> None:
         self.reader = reader
@@ -86,6 +85,7 @@ class Calls:
         self._rows = rows
         self._retry_later = retry_later
         self._program = Caller(LEADERLESS_SECONDS_MAX)
+        self._borrower = Caller()
         self._resuming = Caller()
         self._resuming.is_resuming = True
 
@@ -102,6 +102,43 @@ class Calls:
         else:
             self.held.append(call)
             self._retry_later()
+
+    def send_lent(self, call: Call, now: float) -> bool:
+        """Propose a plain write from the thread that calls it; see `Proposer.lend`.
+
+        On any obstacle it returns False, and `submit` has to decide. That includes all cases in
+        which the gate would look at the data or run the program's validators.
+        """
+        reader, words = self.reader, call.words
+        row = self._rows.for_calls.get(words[0]) if words and type(words[0]) is str else None
+        if row is None or not row.write or row.prepare is not None or row.carried is not None:
+            return False
+        gate = reader.gate
+        if row.idle_score >= IDLE_SCORE_MIN or gate.router is not None or gate.is_full:
+            return False
+        if gate.admit(self._borrower, row, words) is not None:
+            return False
+        call.calls, is_sent = self, False  # the answer may come before this thread goes on
+        self.count += 1
+        try:
+            is_sent = reader.proposer.send_lent(call, words, now)
+            row.tally.calls += is_sent
+        except CommandError:
+            pass
+        finally:
+            if not is_sent:
+                call.calls = None
+                self.count -= 1
+        return is_sent
+
+    def lets_go(self, call: Call, value: Any) -> bool:
+        """Whether a call may have its answer now. If it is the last one, lend the proposer."""
+        reader = self.reader
+        if reader.holder is not None and reader.holder.hold(call, value):
+            return False
+        if self.count == 1 and not self.held and reader.gate.closed is None:
+            reader.proposer.lend()
+        return True
 
     def retry(self) -> None:
         """Ask the gate again about the calls that wait."""

@@ -12,14 +12,17 @@ import logging
 import socket
 from collections import deque
 from collections.abc import Sequence
+from functools import partial
 from itertools import islice
 from typing import Any, Final
 
 from pyraft_fast._slot import ADDED_TELL, NOT_ADDED
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.link import pipe
+from pyraft_fast.link.native import has_greenlets
 from pyraft_fast.link.system import OS, System
 from pyraft_fast.serving.replica.consensus_link import Events, Request
+from pyraft_fast.serving.replica.propose import Shortcut
 from pyraft_fast.serving.replica.shard import Spawn
 from pyraft_fast.settings import Settings
 
@@ -60,6 +63,8 @@ class ConsensusChild:
         self.sleep = self._child.reader.sleep
         self.lease = self._child.reader.posted
         self._slot = self._child.slot
+        shortcut = Shortcut(self._slot.put, partial(system.wake, self._child.to_consensus))
+        self.shortcut = None if has_greenlets() else shortcut  # they must not hold a thread's lock
         self._heard_bytes = self._child.reader.heard
         self._given_bytes = 0  # total written or queued for the pipe
         self._proposed_bytes = 0  # end of the last batch in the pipe; the slot must not overtake it

@@ -216,6 +216,14 @@ class Service:
             self.front.stats.commands += 1
             self.front.calls.submit(call)
 
+    def send_lent(self, call: Call) -> bool:
+        """Try to propose a write without the serving thread. Any thread may call this."""
+        if not self.front.calls.send_lent(call, self.system.monotonic()):
+            return False
+        self.front.stats.commands += 1
+        self.shard.arm_from_outside()
+        return True
+
     def propose(self, level: int, words: list[Any]) -> Future:
         """Propose a system command. It is refused unless all nodes support `level`."""
         call = Call(words, SYSTEM_OFFSET, Future(words))

@@ -59,6 +59,7 @@ class Stopping:
         service.shard.restarts.cancel()
         service.waits.end_all(refusal())
         service.shard.gate.closed = service.shard.gate.closed or refusal()
+        service.shard.proposer.reclaim()
         service.front.calls.retry()
         service.front.resume()
         service.readiness.report()

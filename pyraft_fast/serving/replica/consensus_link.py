@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from pyraft_fast.link.pipe import Ready, RoleFact
-from pyraft_fast.serving.replica.propose import ProposalSink
+from pyraft_fast.serving.replica.propose import ProposalSink, Shortcut
 
 
 @dataclass(slots=True)
@@ -36,6 +36,8 @@ class Request:
 
 class Consensus(ProposalSink, Protocol):
     """One running consensus process."""
+
+    shortcut: Shortcut | None  # None if only the loop's thread can propose
 
     @property
     def pid(self) -> int:

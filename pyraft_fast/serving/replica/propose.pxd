@@ -39,6 +39,10 @@ cdef class Proposer:
     cdef public unsigned long long _timed
     cdef public long long _timed_ns
     cdef public object _resent_after
+    cdef object _shortcut
+    cdef bint _was_lone
+    cdef readonly bint is_lent
+    cdef object _lent_lock
 
     @cython.locals(nbytes=Py_ssize_t)
     cpdef write(self, Origin origin, words, offset)
@@ -65,5 +69,10 @@ cdef class Proposer:
     cdef _relieve(self)
     @cython.locals(count=Py_ssize_t, payload=bytes)
     cdef _send(self, OpenBatch batch)
+    cdef _keep(self, SentBatch sent)
+    cpdef lend(self)
+    cpdef reclaim(self)
+    @cython.locals(sent=SentBatch, payload=bytes)
+    cpdef bint send_lent(self, Origin origin, words, double now) except -1
     cpdef list applied(self, unsigned long long number)
     cdef SentBatch _next_sent(self)

@@ -5,17 +5,23 @@ It does not know whether this node leads, because consensus forwards batches its
 A client's error depends on whether its batch got a number. If not, the write surely did not happen
 (CLUSTERDOWN). If so, it may happen now or later (UNCERTAIN). Such a batch is still resent, because
 the log accepts a session only without gaps.
+
+While the program sends one write at a time, the idle proposer is *lent* to its threads. One of them
+may then send the next batch itself, which saves waking the serving thread. The loop takes the
+proposer back before it touches the session.
 """
 
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
-from pyraft_fast._entry import add_command
+from pyraft_fast._entry import Batch, add_command
+from pyraft_fast._slot import ADDED_TELL, NOT_ADDED
 from pyraft_fast._system import monotonic_ns
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain, check
 from pyraft_fast.limits import (
@@ -59,8 +65,18 @@ class ProposalSink(Protocol):
         """Whether consensus has yet to read something that was sent."""
 
 
+class Shortcut(NamedTuple):
+    """The way to consensus for other threads: `Slot.put`, and the call that wakes consensus.
+
+    Neither runs Python code, so no signal handler can interrupt a thread between the two.
+    """
+
+    put: Callable[[int, int, int, bytes], int]
+    wake: Callable[[], None]
+
+
 class Proposer:
-    """Open, unsent and sent batches of this node. Loop thread only."""
+    """Open, unsent and sent batches of this node. Loop thread only, except for `send_lent`."""
 
     def __init__(
         self,
@@ -95,6 +111,10 @@ class Proposer:
         self._timed = 0  # its number
         self._timed_ns = 0  # when it left
         self._resent_after = -1  # last applied number when everything was re-sent for a gap
+        self._shortcut: Shortcut | None = None
+        self._was_lone = False  # the batch that was applied last had a single command
+        self.is_lent = False
+        self._lent_lock = threading.Lock()  # held to send while it is lent, and to take it back
 
     # Adding commands
 
@@ -242,11 +262,13 @@ class Proposer:
 
     def _schedule(self) -> None:
         if not self._turn_scheduled:
+            self.reclaim()
             self._turn_scheduled = True
             self._loop.call_soon(self.end_turn)
 
     def take_turn(self) -> bool:
         """Schedule nothing until the caller calls `end_turn`. False: it is scheduled already."""
+        self.reclaim()
         is_free, self._turn_scheduled = not self._turn_scheduled, True
         return is_free
 
@@ -354,19 +376,24 @@ class Proposer:
 
     def _send(self, batch: OpenBatch) -> None:
         sent = SentBatch(self._next_number, batch.born + ANSWER_SECONDS)
-        self._next_number += 1
         count = len(batch.commands)
         payload = batch.commands.take()
         sent.add(count, payload, batch.ops)
-        self._sent.append(sent)
-        self._sent_bytes += len(payload)
-        if not self._timed and sent.number % TIMED_ONE_IN == 1:
-            self._timed, self._timed_ns = sent.number, monotonic_ns()
+        self._keep(sent)
         grows = self._sink.propose(self.start, sent.number, count, payload)
         self._growing = sent if grows else None
 
+    def _keep(self, sent: SentBatch) -> None:
+        """Make a batch the newest of the session."""
+        self._next_number += 1
+        self._sent.append(sent)
+        self._sent_bytes += sent.nbytes
+        if not self._timed and sent.number % TIMED_ONE_IN == 1:
+            self._timed, self._timed_ns = sent.number, monotonic_ns()
+
     def resend(self) -> None:
         """Resend all unapplied batches in order, after a gap or a change of leader or link."""
+        self.reclaim()
         self._growing = None  # both copies must stay identical
         for batch in self._sent:
             self._sink.propose(self.start, batch.number, batch.count, batch.payload)
@@ -379,14 +406,61 @@ class Proposer:
 
     def set_serving(self, serving: bool) -> None:
         """Record whether a leader is known."""
+        self.reclaim()
         self.serving = serving
         if serving:
             self._schedule()
+
+    # Lending
+
+    def lend(self) -> None:
+        """Let another thread send the next batch, if nothing is pending and the last was lone.
+
+        Concurrent writes are better off in the serving thread, where they share a batch and a sync.
+        """
+        is_ready = self.serving and self._shortcut is not None and not self._turn_scheduled
+        if is_ready and self._was_lone and not self.is_lent and self.idle:
+            self.is_lent = True
+
+    def reclaim(self) -> None:
+        """End the loan. A thread that is sending finishes first."""
+        if self.is_lent:
+            with self._lent_lock:
+                self.is_lent = False
+
+    def send_lent(self, origin: Origin, words: Sequence[Any], now: float) -> bool:
+        """Send a write from any thread, and end the loan. False: it was not sent.
+
+        `now` is the loop's time. The caller must see to a sweep. Raises CommandError like `write`.
+        """
+        commands, sent = Batch(), SentBatch(0, now + ANSWER_SECONDS)
+        add_command(commands, words, 0)
+        payload = commands.take()
+        sent.add(1, payload, [origin])
+        # Create no containers under the lock: a garbage collection could run the program's code.
+        if not self._lent_lock.acquire(False):
+            return False
+        try:
+            if not self.is_lent or self._shortcut is None:
+                return False
+            sent.number = self._next_number
+            added = self._shortcut.put(self.start, sent.number, 1, payload)
+            if added == NOT_ADDED:
+                return False
+            origin.expect(1)
+            self._keep(sent)
+            if added == ADDED_TELL:
+                self._shortcut.wake()
+            self.is_lent = False  # last, because the loop then goes on without the lock
+            return True
+        finally:
+            self._lent_lock.release()
 
     # Answers
 
     def applied(self, number: int) -> Ops | None:
         """Retire batch `number`, and return the recipients of its answers."""
+        self.reclaim()
         if not self._sent:
             check(False, "an applied batch of this session is pending", number)
         batch = self._next_sent()
@@ -397,6 +471,7 @@ class Proposer:
             self.commits.add(monotonic_ns() - self._timed_ns, 1)
         if self._unsent or self.full:
             self._schedule()
+        self._was_lone = batch.count == 1
         return batch.ops
 
     def _next_sent(self) -> SentBatch:
@@ -408,6 +483,7 @@ class Proposer:
 
     def covered(self, number: int) -> None:
         """Retire the batches up to `number`, which a snapshot covers. Their results are lost."""
+        self.reclaim()
         self._timed = 0
         error = Uncertain("the write was applied, but its result was lost with a snapshot install")
         while self._sent and self._sent[0].number <= number:
@@ -417,11 +493,13 @@ class Proposer:
         if self._unsent or self.full:
             self._schedule()
 
-    def new_session(self, start: int, sink: ProposalSink | None) -> None:
+    def new_session(
+        self, start: int, sink: ProposalSink | None, shortcut: Shortcut | None = None
+    ) -> None:
         """Start numbering from 1 for a new consensus process."""
         check(not self._sent, "a new session begins with nothing sent", len(self._sent))
         self.start = start
-        self._sink = sink
+        self._sink, self._shortcut = sink, shortcut
         self._next_number = 1
         self._timed = 0
         self._resent_after = -1
@@ -433,8 +511,10 @@ class Proposer:
         error = error or Uncertain(
             "the consensus process ended before the answer; the write may have happened"
         )
+        self.reclaim()
         self.start = 0
         self.serving = False
+        self._shortcut = None
         sent, self._sent = self._sent, deque()
         self._sent_bytes = 0
         for batch in sent:
@@ -454,6 +534,8 @@ class Proposer:
 
         A later batch can be due first if it inherited a deadline (`_counts_from`).
         """
+        if self.is_lent:
+            return
         now = timeout_clock(now, self.serving)
         oldest = now - ANSWER_SECONDS
         is_open_late = bool(self.open.ops) and self.open.born <= oldest

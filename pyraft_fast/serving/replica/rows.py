@@ -63,7 +63,8 @@ class Rows:
         self.known: dict[str, Row] = {}
         self.logged: dict[str, Row] = {}
         self.noted: dict[str, Noted] = {}  # wrappers of `logged` for entries that are digested
-        self._known: dict[int, dict[str, Row]] = {}
+        self.for_calls: dict[str, Row] = {}  # the cache of `find_at(0, ...)`; any thread may look
+        self._known: dict[int, dict[str, Row]] = {0: self.for_calls}
         self._inside: dict[int, dict[str, Row]] = {}  # as `known`, of other databases
         self._logged_inside: dict[tuple[int, str], Row] = {}
         self._watched: dict[int, Any] = {}

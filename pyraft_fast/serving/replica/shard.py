@@ -7,6 +7,7 @@ consensus process dies, it is restarted and the data are kept. Clients belong to
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -210,7 +211,8 @@ class Shard(VersionOwner):
             self.applier.check_with(self.outcomes)
         self._attends = False
         self.saving.known(ready.snapshot_index)
-        self.proposer.new_session(ready.start, self.consensus)
+        shortcut = None if self.consensus is None else self.consensus.shortcut
+        self.proposer.new_session(ready.start, self.consensus, shortcut)
         loaded = partial(self._loaded, self.consensus)
         if ready.snapshot_path and ready.snapshot_index > self.applier.index:
             self._load(ready.snapshot_path, loaded)
@@ -348,9 +350,9 @@ class Shard(VersionOwner):
                 self._drain_rest(consensus)
                 self.guard.turn()
         self._taken.clear()
+        self.proposer.drop_session()  # first, or another thread might use a closed descriptor
         consensus.kill()
         consensus.close()
-        self.proposer.drop_session()
         self.requests.drop()
         self.read_queue.hold()
         if self.is_stopping:
@@ -635,6 +637,12 @@ class Shard(VersionOwner):
         """Schedule a check for overdue commands."""
         if self._sweeping is None:
             self._sweeping = self.loop.call_later(SWEEP_SECONDS, self._sweep)
+
+    def arm_from_outside(self) -> None:
+        """`arm` for any thread. A sweep that begins after this call sees the thread's batch."""
+        if self._sweeping is None:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                self.loop.call_soon_threadsafe(self.arm)
 
     def _sweep(self) -> None:
         self._sweeping = None
