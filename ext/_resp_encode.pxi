@@ -5,6 +5,10 @@
 # The same happens as soon as a reply grows too long, since a short command can ask for any amount
 # of data.
 
+cdef extern from "Python.h":
+    bint PyUnicode_IS_ASCII(object text)
+    bytes PyUnicode_AsASCIIString(object text)
+
 cdef enum:
     OUT_FEW = 1024  # output up to this size needs no allocation
 
@@ -119,7 +123,7 @@ cdef int put_line(Out* out, char lead, bytes line) except -1:
 
 
 cdef int put_status(Out* out, object text) except -1:
-    cdef bytes line = utf8(text)
+    cdef bytes line = PyUnicode_AsASCIIString(text) if PyUnicode_IS_ASCII(text) else utf8(text)
     cdef char byte
     for byte in line:
         if byte == 13 or byte == 10:

@@ -14,7 +14,7 @@ from pyraft_fast.link.pipe import RoleFact
 from pyraft_fast.serving.clients import transactions
 from pyraft_fast.serving.replica import propose
 from pyraft_fast.serving.replica.bounds import bounds
-from tests.serving.fake import Client, FakeLog, eventually, running, service
+from tests.serving.fake import Client, FakeLog, FakeNode, eventually, running, service
 from tests.worker.conftest import redis_client
 
 __all__ = ["redis_client"]
@@ -55,6 +55,74 @@ def test_a_transaction_is_one_entry_and_nothing_comes_between(tmp_path: Path) ->
         assert told[6] == [2, "2", "OK", "-ERR value is not an integer or out of range", "a"]
         assert told[7] == "2"
         assert len(log.records) == entries + 1
+
+
+def send_in_one_turn(node: FakeNode, client: Client, *lines: str) -> None:
+    node.in_loop(lambda: client.send(*lines))
+
+
+def test_pipelined_transactions_share_an_entry_and_keep_their_order(tmp_path: Path) -> None:
+    log = FakeLog()
+    with running(tmp_path, log) as node, node.client() as client:
+        client.ask("SET k 0")
+        entries = len(log.records)
+        lines = ["GET k", "MULTI", "INCR k", "GET k", "EXEC", "MULTI", "GET k", "EXEC", "INCR k"]
+        send_in_one_turn(node, client, *lines * 10)
+        for k in range(0, 20, 2):
+            assert [client.reply() for _ in lines] == [
+                str(k), "OK", "QUEUED", "QUEUED", [k + 1, str(k + 1)],
+                "OK", "QUEUED", [str(k + 1)], k + 2,
+            ]  # fmt: skip
+        assert len(log.records) == entries + 1
+
+
+def test_pipelined_transactions_that_only_read_share_a_round(tmp_path: Path) -> None:
+    log = FakeLog()
+    with running(tmp_path, log) as node, node.client() as client:
+        client.ask("SET k 1")
+        rounds = len(log.reads)
+        send_in_one_turn(node, client, *["MULTI", "GET k", "GET l", "EXEC"] * 10)
+        assert [client.reply() for _ in range(40)][3::4] == [["1", None]] * 10
+        assert len(log.reads) == rounds + 1
+
+
+def test_each_pipelined_transaction_gets_its_own_error(tmp_path: Path) -> None:
+    log = FakeLog()
+    with running(tmp_path, log) as node, node.client() as client:
+        client.ask("SET k 1")
+        log.commit = False
+        send_in_one_turn(node, client, *["MULTI", "INCR k", "GET k", "EXEC", "PING"] * 2)
+        eventually(lambda: log.kept)
+        node.in_loop(lambda: node.consensus().events.ended("killed"))
+        told = [client.reply().split()[0] for _ in range(10)]
+        assert told == ["OK", "QUEUED", "QUEUED", "-UNCERTAIN", "PONG"] * 2
+
+
+def test_a_transaction_that_selects_holds_back_later_commands(tmp_path: Path) -> None:
+    with running(tmp_path) as node, node.client() as client:
+        client.ask("SET k 0")
+        lines = ["SET k a", "MULTI", "SELECT 1", "SET k b", "EXEC", "GET k", "SELECT 0", "GET k"]
+        send_in_one_turn(node, client, *lines)
+        assert [client.reply() for _ in lines][4:] == [["OK", "OK"], "b", "OK", "a"]
+
+
+@pytest.mark.parametrize(("command", "in_flight"), [("GETDEL big", 1), ("GET big", 3)])
+def test_transactions_with_large_replies_do_not_all_go_at_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str, in_flight: int
+) -> None:
+    monkeypatch.setattr(bounds, "due_bytes_max", 1500)
+    monkeypatch.setattr(bounds, "batch_reads_max", 3)
+    log = FakeLog()
+    with running(tmp_path, log) as node, node.client() as client:
+        client.ask("SET big " + "x" * 1000)
+        (connection,) = service(node).front.clients.values()
+        log.commit = False
+        send_in_one_turn(node, client, *["MULTI", command, "INCR k", "EXEC"] * 5)
+        eventually(lambda: log.kept)
+        assert connection.waiting == in_flight
+        node.in_loop(log.commit_kept)
+        node.in_loop(node.consensus().pump)
+        assert [reply[1] for reply in [client.reply() for _ in range(20)][3::4]] == [1, 2, 3, 4, 5]
 
 
 def test_transactions_of_many_clients_do_not_mix(tmp_path: Path) -> None:

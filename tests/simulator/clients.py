@@ -218,6 +218,9 @@ class Clients:
         call = SimCall(words, 0, future)
         call.pending = pending
         call.level = service.shard.read_queue.level(parse_level(pending.level))
+        if self.entered % 2 and service.shard.proposer.is_lent and service.send_lent(call):
+            self.simulation.count("direct write")
+            return
         service.call(call)
         service.shard.settle()
 

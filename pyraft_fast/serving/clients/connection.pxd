@@ -3,6 +3,7 @@ cimport cython
 from pyraft_fast._resp cimport Parser, drain, encode_into
 from pyraft_fast.serving.replica.bounds cimport Bounds
 from pyraft_fast.serving.clients.front cimport Front
+from pyraft_fast.serving.clients.transactions cimport Transaction
 from pyraft_fast.serving.replica.origin cimport Origin
 from pyraft_fast.serving.replica.propose cimport Proposer
 from pyraft_fast.serving.replica.reader cimport Reader
@@ -11,6 +12,7 @@ from pyraft_fast.serving.replica.row cimport Row
 from pyraft_fast.worker.gate cimport Caller
 
 cdef Bounds bounds
+cdef object _append, _popleft
 cdef Py_ssize_t TAKE_MAX, SMALL_OUTPUT_BYTES
 
 
@@ -64,9 +66,11 @@ cdef class Connection(Origin):
     @cython.locals(room=Py_ssize_t, commands=list)
     cdef list _pull(self)
     @cython.locals(
-        row=Row, words=list, group=ReadGroup, taken=Py_ssize_t, reader=Reader, proposer=Proposer
+        row=Row, words=list, group=ReadGroup, taken=Py_ssize_t, reader=Reader, proposer=Proposer,
+        transaction=Transaction
     )
     cpdef Py_ssize_t run(self, list commands) except -1
+    @cython.locals(transaction=Transaction)
     cdef _find(self, name)
     cdef ReadGroup _read(self, Row row, list words, ReadGroup group)
     cdef _write(self, Row row, list words)

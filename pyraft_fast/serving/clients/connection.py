@@ -33,6 +33,7 @@ from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.long_reads import in_steps
 from pyraft_fast.serving.clients.parked import Parked
 from pyraft_fast.serving.clients.subscribing import Listening
+from pyraft_fast.serving.clients.transactions import Transaction
 from pyraft_fast.serving.replica.apply import Applier
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.origin import Origin
@@ -48,6 +49,8 @@ logger = logging.getLogger(__name__)
 TAKE_MAX = 1024  # commands taken from the parser at a time
 SMALL_OUTPUT_BYTES = 4096
 WEIGHED_ONE_IN: Final = 4  # how often the reply size of a single-key write is estimated
+_append: Any = deque.append  # faster than looking them up; see `origin`
+_popleft: Any = deque.popleft
 
 
 class Connection(Origin):
@@ -76,7 +79,7 @@ class Connection(Origin):
         self.unweighed = 0  # single-key writes since the last estimate
         self.blocked = False  # later commands must wait for the running one
         self.parked: Parked | None = None  # set if that command may wait indefinitely
-        self.transaction: transactions.Transaction | Listening | None = None
+        self.transaction: Transaction | Listening | None = None
         self.has_input = False  # the parser may hold more commands
         self.closing = False
         self.reading = True
@@ -258,10 +261,17 @@ class Connection(Origin):
                 row = row.chosen_by(words)
             elif row.is_long is not None and self.transaction is None and row.is_long(words):
                 row = in_steps(row, self.level, front.calls)
-            if self.transaction is not None:
-                group = reader.run_joined(self, group)
-                if not self.transaction.accept(self, row, words):
+            if isinstance(self.transaction, Transaction):
+                transaction = self.transaction
+                if transaction.has_writes:
+                    group = reader.run_joined(self, group)
+                if not transaction.accept(self, row, words):
                     break
+                if transaction.read is not None:
+                    together, transaction.read = transaction.read, None  # it refers back
+                    group = self._read(together, words, group)
+            elif self.transaction is not None:
+                self.transaction.accept(self, row, words)
             elif row.read:
                 group = self._read(row, words, group)
             elif (
@@ -298,8 +308,10 @@ class Connection(Origin):
 
     def _find(self, name: str) -> Any:
         """The row of a command, or None."""
-        if self.transaction is not None and self.transaction.offset != self.offset:
-            return self.rows.find(name, self.transaction.offset)
+        if isinstance(self.transaction, Transaction):
+            transaction = self.transaction
+            if transaction.offset != self.offset:
+                return self.rows.find(name, transaction.offset)
         row = self.known.get(name)
         return self.rows.find(name, self.offset) if row is None else row
 
@@ -569,14 +581,14 @@ class Connection(Origin):
         if self.waiting:
             due = self.answered + self.waiting
             self.late_at = self.late_at or due
-            self.late.append((due, value))
+            _append(self.late, (due, value))
         else:
             self.emit(value, source)
 
     def emit_late(self) -> None:
         late = self.late
         while 0 < self.late_at <= self.answered:
-            value = late.popleft()[1]
+            value = _popleft(late)[1]
             self.late_at = late[0][0] if late else 0
             self.emit(value)
 

@@ -174,7 +174,7 @@ def multi(connection: Connection, words: Words) -> Any:
         raise CommandError("MULTI calls can not be nested")
     connection.last_command = "multi"
     connection.transaction = Transaction(connection)
-    return OK
+    return True
 
 
 @COMMANDS.connection(

@@ -259,9 +259,7 @@ def close_all(host: Host, reason: str) -> None:
 class Listening:
     """Takes the commands of a RESP2 subscriber, in the place of a transaction."""
 
-    offset = 0
-
-    def accept(self, connection: Connection, row: Row, words: Words) -> bool:
+    def accept(self, connection: Connection, row: Row, words: Words) -> None:
         """Take a command that the gate has admitted."""
         if row.name == "ping":
             connection.reply(["pong", words[1] if len(words) > 1 else ""])
@@ -269,7 +267,6 @@ class Listening:
             connection.run_alone(row, words)
         else:
             connection.reply(_out_of_place(row.name, words))
-        return True
 
 
 LISTENING: Final = Listening()

@@ -13,10 +13,12 @@ cdef Bounds bounds
 cdef class Transaction(Origin):
     cdef public Origin connection
     cdef Front _front
-    cdef public object offset
+    cdef public long long offset
     cdef public list commands
     cdef Py_ssize_t _priced
     cdef bint _has_data_commands_only
+    cdef public bint has_writes
+    cdef public Row read
     cdef public bint is_broken
     cdef Py_ssize_t _nbytes
     cdef Py_ssize_t _answered

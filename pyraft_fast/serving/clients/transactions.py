@@ -38,6 +38,7 @@ from pyraft_fast.serving.clients.parked import Parked
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
+from pyraft_fast.serving.replica.timing import Tally
 from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.data.databases import database_at, inside
 from pyraft_fast.worker.gate import WAIT
@@ -53,6 +54,7 @@ if TYPE_CHECKING:
 SELECT: Final = "select"
 QUEUED: Final = Status("QUEUED")
 REDIRECTIONS: Final = (Moved, ClusterDown)  # what `Router.check` raises
+UNREPORTED: Final = Tally()  # of transactions that only read; their commands are counted instead
 
 
 class Transaction(Origin):
@@ -70,6 +72,8 @@ class Transaction(Origin):
         self.commands: list[tuple[Row, list[str]]] = []
         self._priced = 0  # how many of them do work that depends on the data
         self._has_data_commands_only = True
+        self.has_writes = False
+        self.read: Row | None = None  # set by EXEC if the connection is to queue it as its own read
         self.is_broken = False  # a command was refused, so EXEC is, too
         self._nbytes = 0
         self._answered = 0  # of the commands; `out` has their answers
@@ -116,6 +120,7 @@ class Transaction(Origin):
                 f"{COMMAND_BYTES_MAX:,} bytes"
             )
         self.commands.append((row, words))
+        self.has_writes = self.has_writes or row.write
         if spec.price is not None:
             self._priced += 1
 
@@ -160,7 +165,7 @@ class Transaction(Origin):
         if verdict is not None or not (self.commands or watched):
             connection.reply([] if verdict is None else verdict)
             return True
-        writes = False
+        writes = False  # the gate may have replaced some by their errors
         for row, _ in self.commands:
             row.tally.calls += 1
             writes = writes or row.write
@@ -172,7 +177,7 @@ class Transaction(Origin):
         elif writes:
             front.proposer.write_together(self, connection, self.commands)
         elif self._is_pipelined:
-            front.reader.read(connection, self._as_one_read(), ["exec"])
+            self.read = self._as_one_read()
         else:
             self._is_read = True
             front.reader.read(self, self._as_one_read(), ["exec"])
@@ -230,7 +235,7 @@ class Transaction(Origin):
         return front.gate.unavailable()
 
     def _as_one_read(self) -> Row:
-        together = Row("exec", self._run_reads, 1, UNLIMITED, {})
+        together = Row("exec", self._run_reads, 1, UNLIMITED, {}, UNREPORTED)
         together.read = True
         return together
 

@@ -19,6 +19,7 @@ _append: Any = deque.append
 _popleft: Any = deque.popleft
 EVER: Final = float("-inf")
 Reads: TypeAlias = "deque[tuple[Any, Row, Any]]"  # (group, row, words)
+NO_READS: Final[Reads] = deque(maxlen=0)  # most calls and transactions never need a queue
 
 
 class Origin:
@@ -26,7 +27,7 @@ class Origin:
 
     def __init__(self) -> None:
         self.waiting = 0  # commands without an answer
-        self.reads: Reads = deque()  # the newest of them, which wait for a round
+        self.reads: Reads = NO_READS  # the newest of them, which wait for a round
         self.idle_writes = 0  # among `reads`
         self.batch_serial = -1  # of the batch that has its newest write
         self.rides = 0  # its reads in that batch
@@ -58,6 +59,8 @@ class Origin:
 
     def queue_read(self, group: Any, row: Row, words: Any) -> None:
         """A read, or a write that is likely to change nothing, waits for the round of `group`."""
+        if self.reads is NO_READS:
+            self.reads = deque()
         _append(self.reads, (group, row, words))
         self.idle_writes += row.write
         self.waiting += 1
@@ -73,7 +76,7 @@ class Origin:
 
     def withdraw_reads(self) -> Reads:
         """Remove and return the queued reads, as if they had not been sent yet."""
-        reads, self.reads = self.reads, deque()
+        reads, self.reads = self.reads, NO_READS
         self.waiting -= len(reads)
         self.idle_writes = 0
         return reads

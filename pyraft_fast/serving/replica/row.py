@@ -43,11 +43,12 @@ class Row(Signature):
         least: int,
         most: int,
         failures: dict[str, int],
+        tally: Tally | None = None,
     ) -> None:
-        super().__init__(name, least, most)
+        Signature.__init__(self, name, least, most)
         self.function = function
         self.failures = failures
-        self.tally = Tally()  # `Rows` shares it among rows of the same name
+        self.tally = tally or Tally()  # `Rows` shares it among rows of the same name
         self.offset = 0
         self.connection = self.at_once = False
         self.is_built_in = False  # set for the log: it runs none of the program's code
@@ -68,8 +69,8 @@ class Row(Signature):
 
     def as_read(self, function: Callable[[Any, Any], Any]) -> Row:
         """A read that runs `function` under the name of this command."""
-        row = Row(self.name, function, 1, UNLIMITED, self.failures)
-        row.read, row.offset, row.tally, row.spec = True, self.offset, self.tally, self.spec
+        row = Row(self.name, function, 1, UNLIMITED, self.failures, self.tally)
+        row.read, row.offset, row.spec = True, self.offset, self.spec
         return row
 
     def failing(self, error: RaftException) -> Row:
