@@ -220,18 +220,21 @@ def test_a_pinned_name_needs_the_permission_of_its_command(tmp_path: Path) -> No
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-def test_a_million_items_cost_nobody_a_pause(tmp_path: Path) -> None:
-    """Measures the CPU time of the serving thread, so that a busy machine does not count."""
+def test_migrating_a_million_items_causes_no_long_pause(tmp_path: Path) -> None:
+    """Compares CPU times of the serving thread, so that a slow machine does not count."""
     with cluster(tmp_path, 1, program=program(tmp_path, First)) as made:
         (node,) = made.nodes
+        began = float(ask(node, "cpu"))
         for start in range(0, 1_000_000, 10_000):
             ask(node, "seats.fill", start, start + 10_000)
+        fill_seconds = float(ask(node, "cpu")) - began
+        print(f"writing the items took {fill_seconds:.1f} s")
         pauses = []
         for version in (2, 3):
             deploy(node, RELEASES[version])
             eventually(lambda: ask(node, "seats.cents", "s7"))
             pauses.append(longest_pause(node, version))
-        assert max(pauses) < 0.1
+        assert max(pauses) < fill_seconds / 45  # 0.1 s on a machine that writes the items in 4.5 s
 
 
 def longest_pause(node: Node, version: int) -> float:
