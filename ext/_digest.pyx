@@ -76,6 +76,7 @@ cdef class Keyspace(Growing)
 include "_digest_storable.pxi"
 include "_digest_packed.pxi"
 include "_digest_strings.pxi"
+include "_digest_views.pxi"
 include "_digest_outcome.pxi"
 include "_digest_writing.pxi"
 
@@ -228,6 +229,12 @@ cdef class Notes:
         """Whether no digest, watch or blocked client needs to know what is touched."""
         return not self.on and self.watched is None and self.seen is None and not self.asks()
 
+    cdef inline bint needs_value(self, object key) except -1:
+        """Whether a digest, check or watch must look at the unpacked value of a fetched key."""
+        return (
+            self.on or self.keeps or self.shut or (self.watched is not None and key in self.watched)
+        )
+
     cdef inline bint refusing(self) noexcept:
         """Whether this thread may change nothing."""
         return self.shut and self.thread == PyThread_get_thread_ident()
@@ -370,6 +377,7 @@ cdef class Keyspace(Growing):
     cdef Keyspace lives  # deadlines of its keys, if it has some
     cdef readonly Py_ssize_t warm_max  # how many collections stay unpacked; -1 disables packing
     cdef object warm  # their keys, oldest first
+    cdef Py_ssize_t scanned  # the work of views; see SCANNED_MAX
 
     def __cinit__(self, Notes notes=None, /):
         self.notes = Notes() if notes is None else notes
@@ -407,6 +415,8 @@ cdef class Keyspace(Growing):
             return self.put(key, value)
         if Py_TYPE(value) == &PyUnicode_Type:
             return self.put(key, packed_text(value))
+        if isinstance(value, PackedView):  # it has saved its changes itself
+            return 0
         self.put(key, value)
         return self.came(key)
 
@@ -472,6 +482,34 @@ cdef class Keyspace(Growing):
         if found is NULL:
             return None
         return thawed(<object> found) if is_packed(found) else <object> found
+
+    def peek(self, key, stored, words, /):
+        """Like `live`, but may return a view for a read with these words.
+
+        `stored` is what a plain lookup has found at `key`.
+        """
+        if not is_packed(<PyObject*> stored):
+            return stored
+        view = open_view(self, key, stored, (<packed_value*> stored).code, words, False)
+        return self.warmed(key, stored) if view is None else view
+
+    def edit(self, key, words, new_kind, bint is_digested, /):
+        """Like `lend`, but may return a view for a write with these words.
+
+        If the key is missing, that is an empty view of `new_kind`, unless `new_kind` is None. Its
+        first change creates the key.
+        """
+        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        if found is NULL:
+            if new_kind is None or self.warm_max < 0 or self.notes.needs_value(key):
+                return None
+            return open_view(self, key, None, _codes[new_kind], words, True)
+        stored = <object> found
+        if is_packed(found) and not self.notes.needs_value(key):
+            view = open_view(self, key, stored, (<packed_value*> found).code, words, True)
+            if view is not None:
+                return self.lent(key, view, is_digested)
+        return self.lent(key, self.held(key, found), is_digested)
 
     def pairs(self, /):
         """All keys and values, for reading only."""
@@ -558,11 +596,11 @@ cdef class Keyspace(Growing):
 
         mypyc compiles `get` to a plain dict lookup, which would bypass the tracking.
         """
-        cdef bint on = self.notes.on
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
-        if found is NULL:
-            return None
-        value = self.held(key, found)
+        return None if found is NULL else self.lent(key, self.held(key, found), is_digested)
+
+    cdef object lent(self, object key, object value, bint is_digested):
+        cdef bint on = self.notes.on
         if self.notes.noting():
             self.notes.on = on and is_digested
             self.notes.fetch(key, value)

@@ -17,6 +17,7 @@ cdef PyTypeObject* _packed_kind = <PyTypeObject*> <PyObject*> _entry.Packed
 cdef object _long_kind = None
 cdef dict _codes = {}  # type codes by type
 cdef dict _kinds = {}  # types of ours by type code
+cdef int[256] _forms_by_code  # 0 for the type codes that have no view
 
 
 def pack_as(kind, int code, /):
@@ -24,6 +25,7 @@ def pack_as(kind, int code, /):
     _codes[kind] = code
     if kind in _forms:
         _kinds[code] = kind
+    _forms_by_code[<unsigned char> code] = IS_DICT if kind is dict else _forms.get(kind, 0)
 
 
 @cython.binding(True)  # otherwise Python 3.13 reports a different signature
@@ -89,6 +91,9 @@ cdef object packed_plain(int code, object plain):
         for at in range(0, PySequence_Fast_GET_SIZE(plain), 2):
             score = plain[at + 1]
             if type(plain[at]) is not str or type(score) is not float or score != score:
+                return None
+            # Views rely on the order, which an imported RDB file does not have.
+            if at and not is_ranked_before(plain[at - 2], plain[at - 1], plain[at], score):
                 return None
     return _pack(code, plain)
 

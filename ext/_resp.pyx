@@ -34,7 +34,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from cpython.dict cimport PyDict_Next, PyDict_Size
 from cpython.list cimport PyList_GET_ITEM, PyList_GET_SIZE
 from cpython.mem cimport PyMem_Free, PyMem_Malloc, PyMem_Realloc
-from cpython.object cimport PyObject
+from cpython.object cimport Py_TYPE, PyObject, PyTypeObject
 from cpython.tuple cimport PyTuple_GET_ITEM, PyTuple_GET_SIZE
 from libc.string cimport memchr, memcpy, memmove
 
@@ -47,6 +47,8 @@ cdef extern from "Python.h":
     object PyMemoryView_FromObject(object owner)
     long long PyLong_AsLongLongAndOverflow(object number, int* overflow) except? -1
     double PyFloat_AS_DOUBLE(object number)
+    PyObject* Py_True
+    PyObject* _PyType_Lookup(PyTypeObject* kind, object name)
     object PyUnicode_FromStringAndSize(const char* data, Py_ssize_t size)
 
 cdef extern from "float_text.h":

@@ -194,10 +194,11 @@ cdef int changed() except -1:
 
 
 cdef int put_list(Out* out, char lead, list items, int depth) except -1:
+    """With the lead of a map, the items are its keys and values in turn."""
     cdef Py_ssize_t count = PyList_GET_SIZE(items)
     cdef Py_ssize_t i
     go_deeper(depth)
-    put_head(out, lead, count)
+    put_head(out, lead, count // 2 if lead == 37 else count)  # '%'
     for i in range(count):
         if i >= PyList_GET_SIZE(items):  # user code may have shortened the list
             return changed()
@@ -264,8 +265,23 @@ cdef int put_value(Out* out, object value, int depth) except -1:
     return put_other(out, value, depth)
 
 
+cdef inline bint is_marked(object value, str name) noexcept:
+    """Whether a value's class sets `name` to True. `getattr` is slow for a missing name."""
+    return _PyType_Lookup(Py_TYPE(value), name) == Py_True
+
+
+cdef inline list as_list(object value):
+    return <list> value if isinstance(value, list) else list(value)
+
+
 cdef int put_other(Out* out, object value, int depth) except -1:
     """Encode a type that has no fast path, trying the most specific forms first."""
+    if is_marked(value, "__resp_map__"):
+        return put_flat_map(out, as_list(value), depth)
+    if is_marked(value, "__resp_pairs__"):
+        return put_pairs(out, as_list(value), depth)
+    if is_marked(value, "__resp_set__"):
+        return put_tuple(out, 126 if out.proto >= 3 else 42, tuple(value.items), depth)
     if isinstance(value, Exception):
         return put_error(out, value)
     if value is NIL_ARRAY:
@@ -296,13 +312,9 @@ cdef int put_container(Out* out, object value, int depth) except -1:
     kind = type(value)
     if isinstance(value, Push):
         return put_list(out, 62 if out.proto >= 3 else 42, <list> value, depth)
-    if getattr(kind, "__resp_pairs__", False) is True:
-        return put_pairs(out, list(value), depth)
-    if getattr(kind, "__resp_map__", False) is True:
-        return put_flat_map(out, list(value), depth)
-    if out.proto >= 3 and getattr(kind, "__resp_by_key__", False) is True:
+    if out.proto >= 3 and is_marked(value, "__resp_by_key__"):
         return put_flat_map(out, [part for pair in value for part in pair], depth)
-    if isinstance(value, (list, tuple, deque)) or getattr(kind, "__raft_list__", False) is True:
+    if isinstance(value, (list, tuple, deque)) or is_marked(value, "__raft_list__"):
         return put_tuple(out, 42, tuple(value), depth)
     if isinstance(value, (dict, Mapping)):
         return put_dict(out, dict(value.items()), depth)
@@ -325,13 +337,7 @@ cdef int put_pairs(Out* out, list flat, int depth) except -1:
 
 cdef int put_flat_map(Out* out, list flat, int depth) except -1:
     """A flat list k1, v1, k2, v2 ...; RESP3 shows a map."""
-    if out.proto < 3:
-        return put_list(out, 42, flat, depth)
-    go_deeper(depth)
-    put_head(out, 37, PyList_GET_SIZE(flat) // 2)  # '%'
-    for part in flat:
-        put_value(out, part, depth + 1)
-    return 0
+    return put_list(out, 37 if out.proto >= 3 else 42, flat, depth)
 
 
 cdef int put_json(Out* out, object value) except -1:

@@ -1,8 +1,8 @@
 /* A stored value as one run of bytes, for keys that have not been used recently.
  *
  * It holds a type code and msgpack bytes, as in a snapshot (worker/data/codes.py), with 21 bytes
- * of overhead. It has no references, so the garbage collector ignores it. Only `_entry` creates
- * these objects. Other code may read `code`, `size` and `data` through a borrowed reference.
+ * of overhead. It has no references, so the garbage collector ignores it. The type belongs to
+ * `_entry`. Other code may read `code`, `size` and `data` through a borrowed reference.
  * They are immutable, except for long strings that only the keyspace holds
  * (_digest_strings.pxi). */
 #ifndef PYRAFT_FAST_PACKED_VALUE_H
@@ -53,14 +53,20 @@ static inline PyObject *packed_ready(void) {
     return (PyObject *) &packed_type;
 }
 
-static inline PyObject *packed_new(int code, const unsigned char *data, Py_ssize_t size) {
+/* A value whose data the caller fills in. `type` is the `packed_type` of `_entry`. */
+static inline PyObject *packed_blank(PyTypeObject *type, int code, Py_ssize_t size) {
     packed_value *value = PyObject_Malloc(offsetof(packed_value, data) + (size_t) size);
     if (value == NULL) return PyErr_NoMemory();
-    PyObject_Init((PyObject *) value, &packed_type);
+    PyObject_Init((PyObject *) value, type);
     value->size = (uint32_t) size;
     value->code = (uint8_t) code;
-    memcpy(value->data, data, (size_t) size);
     return (PyObject *) value;
+}
+
+static inline PyObject *packed_new(int code, const unsigned char *data, Py_ssize_t size) {
+    PyObject *value = packed_blank(&packed_type, code, size);
+    if (value != NULL) memcpy(((packed_value *) value)->data, data, (size_t) size);
+    return value;
 }
 
 #endif

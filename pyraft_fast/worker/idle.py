@@ -37,7 +37,7 @@ def missing(reply: Callable[[], Any]) -> Handler:
     """For commands whose only argument is a key: answer `reply()` if it does not exist."""
 
     def answer(context: Context, words: Words) -> Any:
-        if len(words) == 2 and context.store.find(words[1]) is None:
+        if len(words) == 2 and not context.store.has(words[1]):
             return reply()
         return NotImplemented
 
@@ -51,11 +51,11 @@ def nothing() -> None:
 def has_none(members: Callable[[Any], Any]) -> Handler:
     """For commands that remove members: answer 0 if none of them exists.
 
-    `members(value)` must return a container that supports `in`.
+    `members(value)` gets the value or a view of it, and must return a container that supports `in`.
     """
 
     def answer(context: Context, words: Words) -> Any:
-        value = context.store.find(words[1])
+        value = context.store.peek(words[1], words)
         if value is None:
             return 0
         known = members(value)

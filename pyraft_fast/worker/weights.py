@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
 
+from pyraft_fast._digest import PackedList, PackedSet, PackedSortedSet
 from pyraft_fast.worker.data.store import Context
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet
 from pyraft_fast.worker.words import Words, integer
@@ -39,29 +40,29 @@ def of_old_and_new(context: Context, words: Words) -> int:
 
 def of_first(context: Context, words: Words) -> int:
     """For commands that pop from a set or from the head of a list."""
-    value = context.store.data.get(words[1])
-    values = value.items if isinstance(value, RedisSet) else _list(context, words[1])
+    value = context.store.peek(words[1])
+    values = value.items if type(value) in (RedisSet, PackedSet) else _list(value)
     return _some(iter(values), len(values), words)
 
 
 def of_last(context: Context, words: Words) -> int:
     """For commands that pop from the tail of a list."""
-    values = _list(context, words[1])
+    values = _list(context.store.peek(words[1]))
     return _some(reversed(values), len(values), words)
 
 
 def of_lowest(context: Context, words: Words) -> int:
     """For commands that pop the lowest members of a sorted set."""
-    value = context.store.data.get(words[1])
-    if not isinstance(value, SortedSet):
+    value = context.store.peek(words[1])
+    if not isinstance(value, (SortedSet, PackedSortedSet)):
         return 0
     return _some(iter(value.members(0, _SAMPLES)), len(value), words)
 
 
 def of_highest(context: Context, words: Words) -> int:
     """For commands that pop the highest members of a sorted set."""
-    value = context.store.data.get(words[1])
-    if not isinstance(value, SortedSet):
+    value = context.store.peek(words[1])
+    if not isinstance(value, (SortedSet, PackedSortedSet)):
         return 0
     size = len(value)
     return _some(iter(value.members(max(0, size - _SAMPLES), size, True)), size, words)
@@ -69,13 +70,12 @@ def of_highest(context: Context, words: Words) -> int:
 
 def of_moved(context: Context, words: Words) -> int:
     """For commands that return one element from either end of a list."""
-    values = _list(context, words[1])
+    values = _list(context.store.peek(words[1]))
     return max(element(values[0]), element(values[-1])) if values else 0
 
 
-def _list(context: Context, key: Any) -> Any:
-    value = context.store.data.get(key)
-    return value if isinstance(value, (RedisList, list)) else ()
+def _list(value: Any) -> Any:
+    return value if isinstance(value, (RedisList, list, PackedList)) else ()
 
 
 def _some(values: Iterator[Any], size: int, words: Words) -> int:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from pyraft_fast._digest import StringView
+from pyraft_fast._digest import PackedHash, StringView
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.worker.commands import longdouble
 from pyraft_fast.worker.commands.picks import pick_key, pick_keys
@@ -38,6 +38,10 @@ from pyraft_fast.worker.words import (
 
 COMMANDS: Final = Commands("hash")
 
+Hash = dict[Any, Any] | PackedHash
+
+_new_list: Final[Any] = list.__new__
+
 
 def hash_of(value: Any) -> dict[Any, Any]:
     """`value` as a hash; an empty one for None. Raises WrongType."""
@@ -50,28 +54,35 @@ def hash_of(value: Any) -> dict[Any, Any]:
     raise WrongType
 
 
-def _visible(store: Store, words: Words) -> dict[Any, Any]:
+def _hash(value: Any) -> Hash:
+    """Like `hash_of`, for a value that may be a view."""
+    return value if type(value) is PackedHash else hash_of(value)
+
+
+def _visible(store: Store, words: Words) -> Hash:
     """The hash that a read names, without expired fields. Further words are the fields it needs."""
-    value = store.find(words[1])
-    if type(value) is dict:
-        return value
+    value = store.peek(words[1], words)
+    return value if type(value) is PackedHash else _unexpired(store, value, words)
+
+
+def _unexpired(store: Store, value: Any, words: Words) -> dict[Any, Any]:
     if type(value) is ExpiringHash:
         return store.fields.visible(value, words[2:] or None)
     return hash_of(value)
 
 
-def _writable(store: Store, value: Any, words: Words, step: int) -> dict[Any, Any]:
+def _writable(store: Store, value: Any, words: Words, step: int) -> Hash:
     """The fetched hash of a write. Every `step`th word after the key is a field."""
-    if type(value) is dict:
+    if type(value) is dict or type(value) is PackedHash:
         return value
     if type(value) is ExpiringHash:
         store.fields.drop_due(words[1], value, words[2::step])
     return hash_of(value)
 
 
-def _made(store: Store, words: Words) -> dict[Any, Any]:
+def _made(store: Store, words: Words) -> Hash:
     """The hash that is about to get a field, created if the key is missing."""
-    value = store.find_for_write(words[1])
+    value = store.edit(words[1], words, dict)
     if value is None:
         value = {}
         store.data[words[1]] = value
@@ -86,25 +97,22 @@ def do_hset(context: Context, words: Words) -> int:
     size = len(words)
     store = context.store
     key = words[1]
-    if key in store.deadlines:
-        store.drop_due(key)
     if size % 2:
+        if key in store.deadlines:
+            store.drop_due(key)
         raise arity_error(str(words[0]).lower())
-    value = store.lend(key)
+    value = store.edit(key, words, dict)
     if value is None:
         value = store.data[key] = dict(zip(words[2::2], words[3::2], strict=True))
         return len(value)
-    if type(value) is not dict:
-        value = _writable(store, value, words, 2)
-        if type(value) is ExpiringHash:
-            value.persist(words[2::2])
+    fields = _writable(store, value, words, 2)
+    if type(value) is ExpiringHash:
+        value.persist(words[2::2])
     store.touch(key)
-    before = len(value)
-    if size == 4:
-        value[words[2]] = words[3]
-    else:
-        value.update(zip(words[2::2], words[3::2], strict=True))
-    return len(value) - before
+    before = len(fields)
+    for at in range(2, size, 2):
+        fields[words[at]] = words[at + 1]
+    return len(fields) - before
 
 
 @COMMANDS.write(
@@ -139,13 +147,21 @@ def do_hget(context: Context, words: Words) -> Any:
 
 @COMMANDS.read("HMGET key field ...", "2.0.0", "Returns the values of fields.", fast=True)
 def do_hmget(context: Context, words: Words) -> list[Any]:
-    get = _visible(context.store, words).get
-    return [get(field) for field in words[2:]]
+    fields = _visible(context.store, words)
+    return [fields.get(words[at]) for at in range(2, len(words))]
 
 
 @COMMANDS.read("HGETALL key", "2.0.0", "Returns all fields and values.")
-def do_hgetall(context: Context, words: Words) -> FlatMap:
-    return FlatMap(_visible(context.store, words).items())
+def do_hgetall(context: Context, words: Words) -> list[Any]:
+    fields = _visible(context.store, words)
+    reply: list[Any] = _new_list(FlatMap)  # its constructor would run in the interpreter
+    if isinstance(fields, dict):
+        for field, value in fields.items():
+            reply.append(field)
+            reply.append(value)
+    else:
+        reply.extend(fields.flat())
+    return reply
 
 
 @COMMANDS.read("HKEYS key", "2.0.0", "Returns all fields of a hash.")
@@ -160,7 +176,7 @@ def do_hvals(context: Context, words: Words) -> list[Any]:
 
 @COMMANDS.read("HLEN key", "2.0.0", "Counts the fields of a hash.", access="", fast=True)
 def do_hlen(context: Context, words: Words) -> int:
-    value = hash_of(context.store.find(words[1]))
+    value = _hash(context.store.peek(words[1]))
     return len(value) - (len(context.store.fields.due(value)) if type(value) is ExpiringHash else 0)
 
 
@@ -180,12 +196,12 @@ def do_hstrlen(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "HDEL key field ...", "2.0.0", "Removes fields of a hash.", idle=has_none(hash_of), grows=False,
+    "HDEL key field ...", "2.0.0", "Removes fields of a hash.", idle=has_none(_hash), grows=False,
     fast=True, key_flags="RW delete", repeatable=True, events=events.if_counted("hdel"),
 )  # fmt: skip
 def do_hdel(context: Context, words: Words) -> int:
     store = context.store
-    value = store.find_for_write(words[1])
+    value = store.edit(words[1], words)
     if value is None:
         return 0
     fields = _writable(store, value, words, 1)
@@ -199,7 +215,7 @@ def do_hdel(context: Context, words: Words) -> int:
 
 def _number_at(store: Store, words: Words) -> Any:
     """The value that HINCRBY adds to, or "0" if it is missing. Does not create the hash."""
-    value = _writable(store, store.find_for_write(words[1]), words, 2).get(words[2], "0")
+    value = _writable(store, store.edit(words[1], words), words, 2).get(words[2], "0")
     return shown(value) if is_string(value) else value
 
 
@@ -264,7 +280,7 @@ def do_hrandfield(context: Context, words: Words) -> Any:
         raise syntax_error()
     if len(words) == 4 and abs(count) > INT64_MAX // 2:
         raise CommandError(OUT_OF_RANGE)
-    value = _visible(context.store, words[:2])
+    value = _unexpired(context.store, context.store.find(words[1]), words[:2])
     if len(words) == 2:
         return pick_key(context, value) if value else None
     fields = pick_keys(context, value, count)

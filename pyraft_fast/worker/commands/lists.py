@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Any, Final
 
+from pyraft_fast._digest import PackedList
 from pyraft_fast._elements import places_of
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY
@@ -40,26 +41,37 @@ _pop = deque.pop
 
 def _list(value: Any) -> Any:
     """`value` as a list, or None. Raises WrongType."""
-    if value is None or isinstance(value, (RedisList, list)):
+    if value is None or type(value) is PackedList or isinstance(value, (RedisList, list)):
         return value
     raise WrongType
 
 
-def _quick(store: Store, key: Key) -> RedisList | None:
-    """The list that is about to change, converted to a RedisList; None if the key is missing."""
-    if key in store.deadlines:
-        store.drop_due(key)
-    value = store.lend(key)
+def _quick(store: Store, key: Key, value: Any) -> Any:
+    """The fetched value of a write, with a plain list converted to a RedisList."""
     if value is None or type(value) is RedisList or type(value) is LongList:
         return value
     if type(value) is list:
         value = RedisList(value)
         store.data.keep(key, value)
         return value
-    return _list(value)  # type: ignore[no-any-return]
+    return _list(value)
 
 
-def _last(value: RedisList) -> Any:
+def _editable(store: Store, key: Key) -> Any:
+    """The list that is about to lose elements, or a view of it. None if the key is missing."""
+    return _quick(store, key, store.edit(key))
+
+
+def _made(store: Store, words: Words) -> Any:
+    """The list that is about to get the words, or a view of it. A missing key is created."""
+    key = words[1]
+    value = _quick(store, key, store.edit(key, words, RedisList))
+    if value is None:
+        value = store.data[key] = RedisList()
+    return value
+
+
+def _last(value: Any) -> Any:
     """Remove and return the last element."""
     return _pop(value) if type(value) is RedisList else value.pop()
 
@@ -71,11 +83,7 @@ def _last(value: RedisList) -> Any:
 def do_lpush(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
-    value = store.lend(key)
-    if type(value) not in (RedisList, LongList) or key in store.deadlines:
-        value = _quick(store, key)
-        if value is None:
-            value = store.data[key] = RedisList()
+    value = _made(store, words)
     if len(words) == 3:
         value.appendleft(words[2])
     else:
@@ -93,13 +101,9 @@ def do_lpush(context: Context, words: Words) -> int:
 def do_rpush(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
-    value = store.lend(key)
-    if type(value) is LongList and len(words) == 3 and key not in store.deadlines:
+    value = _made(store, words)
+    if type(value) is LongList and len(words) == 3:
         return value.push_last(words[2])
-    if type(value) is not RedisList or key in store.deadlines:
-        value = _quick(store, key)
-        if value is None:
-            value = store.data[key] = RedisList()
     if len(words) == 3:
         value.append(words[2])
     else:
@@ -115,7 +119,7 @@ def do_rpush(context: Context, words: Words) -> int:
     key_flags="RW insert", repeatable=True, events=events.if_counted("lpush"),
 )  # fmt: skip
 def do_lpushx(context: Context, words: Words) -> int:
-    return 0 if _quick(context.store, words[1]) is None else do_lpush(context, words)
+    return 0 if _editable(context.store, words[1]) is None else do_lpush(context, words)
 
 
 @COMMANDS.write(
@@ -123,7 +127,7 @@ def do_lpushx(context: Context, words: Words) -> int:
     key_flags="RW insert", repeatable=True, events=events.if_counted("rpush"),
 )  # fmt: skip
 def do_rpushx(context: Context, words: Words) -> int:
-    return 0 if _quick(context.store, words[1]) is None else do_rpush(context, words)
+    return 0 if _editable(context.store, words[1]) is None else do_rpush(context, words)
 
 
 @COMMANDS.write(
@@ -136,7 +140,7 @@ def do_lpop(context: Context, words: Words) -> Any:
     key = words[1]
     if len(words) > 2:
         return _pop_many(store, words, left=True)
-    value = _quick(store, key)
+    value = _editable(store, key)
     if not value:  # it is empty if a handler removed the last element itself
         return None
     element = value.popleft()
@@ -155,7 +159,7 @@ def do_rpop(context: Context, words: Words) -> Any:
     key = words[1]
     if len(words) > 2:
         return _pop_many(store, words, left=False)
-    value = _quick(store, key)
+    value = _editable(store, key)
     if not value:
         return None
     element = _last(value)
@@ -168,7 +172,7 @@ def _pop_many(store: Store, words: Words, left: bool) -> Any:
     if len(words) > 3:
         raise arity_error(str(words[0]).lower())
     count = positive(words[2])
-    value = _quick(store, words[1])
+    value = _editable(store, words[1])
     if not value:
         return NIL_ARRAY
     pop = value.popleft if left else value.pop
@@ -193,7 +197,7 @@ def clip(start: int, end: int, size: int) -> tuple[int, int]:
 @COMMANDS.read("LRANGE key start stop", "1.0.0", "Returns a range of a list.")
 def do_lrange(context: Context, words: Words) -> list[Any]:
     start, end = integer(words[2]), integer(words[3])
-    value = context.store.find(words[1])
+    value = context.store.peek(words[1])
     if value is None:
         return []
     start, stop = clip(start, end, len(_list(value)))
@@ -204,7 +208,7 @@ def do_lrange(context: Context, words: Words) -> list[Any]:
 
 @COMMANDS.read("LINDEX key index", "1.0.0", "Returns an element by its index.", complexity=LINEAR)
 def do_lindex(context: Context, words: Words) -> Any:
-    value = _list(context.store.find(words[1]))
+    value = _list(context.store.peek(words[1]))
     if value is None:
         return None
     index = integer(words[2])
@@ -215,7 +219,7 @@ def do_lindex(context: Context, words: Words) -> Any:
 
 @COMMANDS.read("LLEN key", "1.0.0", "Counts the elements of a list.", access="", fast=True)
 def do_llen(context: Context, words: Words) -> int:
-    value = _list(context.store.find(words[1]))
+    value = _list(context.store.peek(words[1]))
     return 0 if value is None else len(value)
 
 
@@ -224,7 +228,7 @@ def do_llen(context: Context, words: Words) -> int:
     repeatable=True, events=events.always("lset"),
 )  # fmt: skip
 def do_lset(context: Context, words: Words) -> bool:
-    value = _list(context.store.find_for_write(words[1]))
+    value = _list(context.store.edit(words[1], words))
     if value is None:
         raise CommandError("no such key")
     index = integer(words[2])
@@ -281,7 +285,7 @@ def do_ltrim(context: Context, words: Words) -> bool:
     store = context.store
     key = words[1]
     start, end = integer(words[2]), integer(words[3])
-    value = _quick(store, key)
+    value = _editable(store, key)
     if value is None:
         return True
     store.touch(key)
@@ -289,7 +293,7 @@ def do_ltrim(context: Context, words: Words) -> bool:
     start, stop = clip(start, end, size)
     if start >= stop:
         store.delete(key)
-    elif type(value) is LongList:
+    elif type(value) is LongList or type(value) is PackedList:
         value.keep(start, stop)
     elif stop - start > size // 2:
         for _ in range(start):
@@ -341,10 +345,10 @@ def do_rpoplpush(context: Context, words: Words) -> Any:
 
 
 def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool) -> Any:
-    giver = _quick(store, source)
+    giver = _quick(store, source, store.find_for_write(source))  # no views: the keys may be equal
     if not giver:
         return None
-    taker = _quick(store, target)
+    taker = _quick(store, target, store.find_for_write(target))
     store.touch(source)  # rotating a list may leave it equal
     element = giver.popleft() if from_left else _last(giver)
     if taker is None:

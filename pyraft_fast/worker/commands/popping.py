@@ -106,7 +106,7 @@ def _wait_if_empty(kind: tuple[type, ...], keys_of: Callable[[Words], Words]) ->
     def answer(context: Context, words: Words) -> Any:
         keys = keys_of(words)
         seconds = timeout_of(words[1 if _has_count(words) else -1])
-        if any(context.store.find(key) is not None for key in keys):
+        if any(context.store.has(key) for key in keys):
             return NotImplemented
         return _waiting(kind, keys, seconds)
 
@@ -158,11 +158,7 @@ def do_brpop(context: Context, words: Words) -> Any:
 
 def _wait_for_source(context: Context, words: Words) -> Any:
     seconds = timeout_of(words[-1])
-    return (
-        NotImplemented
-        if context.store.find(words[1]) is not None
-        else _waiting(LISTS, words[1:2], seconds)
-    )
+    return NotImplemented if context.store.has(words[1]) else _waiting(LISTS, words[1:2], seconds)
 
 
 def _waiting_to_move(words: Words, seconds: float | None) -> Wait:

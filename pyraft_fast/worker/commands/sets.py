@@ -10,6 +10,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Any, Final
 
+from pyraft_fast._digest import PackedSet
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.worker import effects
 from pyraft_fast.worker.commands.picks import pick_places
@@ -34,6 +35,8 @@ from pyraft_fast.worker.words import (
 
 COMMANDS: Final = Commands("set")
 
+_new_object: Final[Any] = object.__new__
+
 
 def _set(value: Any) -> RedisSet | None:
     """`value` as a set, or None. Raises WrongType."""
@@ -42,13 +45,28 @@ def _set(value: Any) -> RedisSet | None:
     raise WrongType
 
 
+def _set_or_view(value: Any) -> RedisSet | PackedSet | None:
+    return value if type(value) is PackedSet else _set(value)
+
+
+def _all_members(value: RedisSet | PackedSet | None) -> Any:
+    """The reply with all members of a set."""
+    reply = _new_object(Members)  # its constructor would run in the interpreter
+    if type(value) is PackedSet:
+        reply.items = tuple(value.members())
+    else:
+        reply.items = () if value is None else tuple(value.items)
+    return reply
+
+
 def _has_all(context: Context, words: Words) -> Any:
-    value = context.store.find(words[1])
-    if type(value) is RedisSet and (
-        value.has(words[2]) if len(words) == 3 else value.has_all(words[2:])
-    ):
-        return 0
-    return NotImplemented
+    value = context.store.peek(words[1], words)
+    if type(value) is not RedisSet and type(value) is not PackedSet:
+        return NotImplemented
+    for at in range(2, len(words)):
+        if not value.has(words[at]):
+            return NotImplemented
+    return 0
 
 
 @COMMANDS.write(
@@ -58,29 +76,24 @@ def _has_all(context: Context, words: Words) -> Any:
 def do_sadd(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
-    if key in store.deadlines:
-        store.drop_due(key)
-    value = store.lend(key)
-    if type(value) is not RedisSet:
-        if value is not None:
-            raise WrongType
+    value = _set_or_view(store.edit(key, words, RedisSet))
+    if value is None:
         value = store.data[key] = RedisSet(words[2:])
         return len(value)
-    if len(words) == 3:
-        return 1 if value.insert(words[2]) else 0
-    before = len(value.items)
-    for member in words[2:]:
-        value.insert(member)
-    return len(value.items) - before
+    added = 0
+    for at in range(2, len(words)):
+        added += value.insert(words[at])
+    return added
 
 
 @COMMANDS.write(
-    "SREM key member ...", "1.0.0", "Removes members from a set.", idle=has_none(_set), grows=False,
-    fast=True, key_flags="RW delete", repeatable=True, events=events.if_counted("srem"),
+    "SREM key member ...", "1.0.0", "Removes members from a set.", idle=has_none(_set_or_view),
+    grows=False, fast=True, key_flags="RW delete", repeatable=True,
+    events=events.if_counted("srem"),
 )  # fmt: skip
 def do_srem(context: Context, words: Words) -> int:
     store = context.store
-    value = _set(store.find_for_write(words[1]))
+    value = _set_or_view(store.edit(words[1], words))
     if value is None:
         return 0
     removed = sum(value.take(member) for member in words[2:])
@@ -99,11 +112,9 @@ def do_spop(context: Context, words: Words) -> Any:
     key = words[1]
     if len(words) > 2:
         return _pop_many(context, words)
-    if key in store.deadlines:
-        store.drop_due(key)
-    value = store.lend(key)
-    if type(value) is not RedisSet:
-        return _set(value)
+    value = _set_or_view(store.edit(key))
+    if value is None:
+        return None
     size = len(value.items)
     if size == 0:  # a handler removed the last member itself
         return None
@@ -113,17 +124,17 @@ def do_spop(context: Context, words: Words) -> Any:
     return value.take_at(int(context.random.random() * size))
 
 
-def _pop_many(context: Context, words: Words) -> Members:
+def _pop_many(context: Context, words: Words) -> Any:
     if len(words) > 3:
         raise syntax_error()
     count = positive(words[2])
     store = context.store
-    value = _set(store.find_for_write(words[1]))
+    value = _set_or_view(store.edit(words[1]))
     if value is None or count == 0:
         return Members(())
     if count >= len(value):
         store.delete(words[1])
-        return Members(value.items)
+        return _all_members(value)
     random = context.random.random
     return Members([value.take_at(int(random() * len(value.items))) for _ in range(count)])
 
@@ -133,10 +144,10 @@ def do_srandmember(context: Context, words: Words) -> Any:
     if len(words) > 3:
         raise syntax_error()
     count = count_of(words[2]) if len(words) == 3 else 1
-    value = _set(context.store.find(words[1]))
+    value = _set_or_view(context.store.peek(words[1]))
     if len(words) == 2:
         return value.items[int(context.random.random() * len(value.items))] if value else None
-    items = value.items if value is not None else []
+    items = [] if value is None else value.members() if type(value) is PackedSet else value.items
     return [items[place] for place in pick_places(context, len(items), count)]
 
 
@@ -144,25 +155,24 @@ def do_srandmember(context: Context, words: Words) -> Any:
     "SISMEMBER key member", "1.0.0", "Tells whether a set has a member.", access="", fast=True
 )
 def do_sismember(context: Context, words: Words) -> int:
-    value = _set(context.store.find(words[1]))
+    value = _set_or_view(context.store.peek(words[1], words))
     return 1 if value is not None and words[2] in value else 0
 
 
 @COMMANDS.read("SMISMEMBER key member ...", "6.2.0", "Tells which members a set has.", fast=True)
 def do_smismember(context: Context, words: Words) -> list[int]:
-    value = _set(context.store.find(words[1])) or ()
+    value = _set_or_view(context.store.peek(words[1], words)) or ()
     return [1 if member in value else 0 for member in words[2:]]
 
 
 @COMMANDS.read("SMEMBERS key", "1.0.0", "Returns all members of a set.")
-def do_smembers(context: Context, words: Words) -> Members:
-    value = _set(context.store.find(words[1]))
-    return Members(() if value is None else value.items)
+def do_smembers(context: Context, words: Words) -> Any:
+    return _all_members(_set_or_view(context.store.peek(words[1])))
 
 
 @COMMANDS.read("SCARD key", "1.0.0", "Counts the members of a set.", access="", fast=True)
 def do_scard(context: Context, words: Words) -> int:
-    value = _set(context.store.find(words[1]))
+    value = _set_or_view(context.store.peek(words[1]))
     return 0 if value is None else len(value)
 
 

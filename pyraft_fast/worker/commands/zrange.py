@@ -7,15 +7,15 @@ from __future__ import annotations
 
 import re
 from math import inf
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.worker.commands.lists import clip
-from pyraft_fast.worker.commands.zsets import zset
+from pyraft_fast.worker.commands.zsets import Ranked, zset_or_view
 from pyraft_fast.worker.data.store import Context, Key, Store
 from pyraft_fast.worker.notifications import events
 from pyraft_fast.worker.spec import Commands
-from pyraft_fast.worker.types import Pairs, SortedSet
+from pyraft_fast.worker.types import Pairs
 from pyraft_fast.worker.words import (
     FLOAT_CHARS_MAX,
     Words,
@@ -34,21 +34,22 @@ _HEXADECIMAL: Final = re.compile(
     r"\s*[-+]?0x([\da-f]+(\.[\da-f]*)?|\.[\da-f]+)(p[-+]?\d+)?", re.ASCII | re.IGNORECASE
 )
 _NOT_LEX: Final = "min or max not valid string range item"
+_new_list: Final[Any] = list.__new__
 
 
-class _Bound(NamedTuple):
+# These are not named tuples, which mypyc would build in the interpreter.
+class _Bound:
     """One end of a range. An `open` bound excludes the value itself."""
 
-    value: Any
-    open: bool
+    def __init__(self, value: Any, is_open: bool) -> None:
+        self.value, self.open = value, is_open
 
 
-class _Options(NamedTuple):
-    by: str  # "RANK", "SCORE" or "LEX"
-    backwards: bool
-    scores: bool
-    offset: int
-    most: int  # negative: all
+class _Options:
+    def __init__(self, by: str, backwards: bool, scores: bool, offset: int, most: int) -> None:
+        self.by = by  # "RANK", "SCORE" or "LEX"
+        self.backwards, self.scores, self.offset = backwards, scores, offset
+        self.most = most  # negative: all
 
 
 def _score_bound(word: Any) -> _Bound:
@@ -84,14 +85,14 @@ def _lex_bound(word: Any) -> _Bound:
     return _Bound(byte_text(text[1:]), text[0] == "(")
 
 
-def _score_places(value: SortedSet, low: _Bound, high: _Bound) -> tuple[int, int]:
+def _score_places(value: Ranked, low: _Bound, high: _Bound) -> tuple[int, int]:
     return (
-        value.place_of_score(low.value, above=low.open),
-        value.place_of_score(high.value, above=not high.open),
+        value.place_of_score(low.value, low.open),
+        value.place_of_score(high.value, not high.open),
     )
 
 
-def _lex_places(value: SortedSet, low: _Bound, high: _Bound) -> tuple[int, int]:
+def _lex_places(value: Ranked, low: _Bound, high: _Bound) -> tuple[int, int]:
     def place(bound: _Bound, above: bool) -> int:
         if bound.value is None:
             return len(value) if bound.open else 0
@@ -136,7 +137,7 @@ def _range(context: Context, words: Words, by: str, backwards: bool, modern: boo
         low, high = high, low
     read, locate = _BOUNDS[options.by]
     bounds = read(low), read(high)
-    value = zset(context.store.find(words[1]))
+    value = zset_or_view(context.store.peek(words[1]))
     if value is None or options.offset < 0:
         return []
     start, stop = locate(value, *bounds)
@@ -152,20 +153,23 @@ def _range(context: Context, words: Words, by: str, backwards: bool, modern: boo
 
 
 def _by_rank(context: Context, key: Key, first: int, last: int, options: _Options) -> Any:
-    value = zset(context.store.find(key))
+    value = zset_or_view(context.store.peek(key))
     if value is None:
         return []
-    start, stop = clip(first, last, len(value))
+    size = len(value.scores)
+    start, stop = clip(first, last, size)
     if options.backwards:
-        start, stop = len(value) - stop, len(value) - start
+        start, stop = size - stop, size - start
     return _shown(value, start, stop, options)
 
 
-def _shown(value: SortedSet, start: int, stop: int, options: _Options) -> Any:
+def _shown(value: Ranked, start: int, stop: int, options: _Options) -> Any:
     if start >= stop:
         return []
     if options.scores:
-        return Pairs.of_flat(value.flat(start, stop, options.backwards))
+        reply: list[Any] = _new_list(Pairs)  # its constructor would run in the interpreter
+        reply.extend(value.flat(start, stop, options.backwards))
+        return reply
     return value.members(start, stop, options.backwards)
 
 
@@ -220,7 +224,7 @@ def do_zrevrangebylex(context: Context, words: Words) -> Any:
 def _count(context: Context, words: Words, by: str) -> int:
     read, locate = _BOUNDS[by]
     bounds = read(words[2]), read(words[3])
-    value = zset(context.store.find(words[1]))
+    value = zset_or_view(context.store.peek(words[1]))
     if value is None:
         return 0
     start, stop = locate(value, *bounds)
@@ -239,7 +243,7 @@ def do_zlexcount(context: Context, words: Words) -> int:
     return _count(context, words, "LEX")
 
 
-def _remove(store: Store, key: Key, value: SortedSet, start: int, stop: int) -> int:
+def _remove(store: Store, key: Key, value: Ranked, start: int, stop: int) -> int:
     if start >= stop:
         return 0
     removed = value.delete(start, stop)
@@ -254,7 +258,7 @@ def _remove(store: Store, key: Key, value: SortedSet, start: int, stop: int) -> 
 )  # fmt: skip
 def do_zremrangebyrank(context: Context, words: Words) -> int:
     first, last = integer(words[2]), integer(words[3])
-    value = zset(context.store.find_for_write(words[1]))
+    value = zset_or_view(context.store.edit(words[1]))
     if value is None:
         return 0
     return _remove(context.store, words[1], value, *clip(first, last, len(value)))
@@ -263,7 +267,7 @@ def do_zremrangebyrank(context: Context, words: Words) -> int:
 def _remove_by(context: Context, words: Words, by: str) -> int:
     read, locate = _BOUNDS[by]
     bounds = read(words[2]), read(words[3])
-    value = zset(context.store.find_for_write(words[1]))
+    value = zset_or_view(context.store.edit(words[1]))
     if value is None:
         return 0
     return _remove(context.store, words[1], value, *locate(value, *bounds))

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._digest import PackedSortedSet
 from pyraft_fast._resp import float_digits
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY
@@ -36,6 +37,8 @@ from pyraft_fast.worker.words import (
 
 COMMANDS: Final = Commands("sorted-set")
 
+Ranked = SortedSet | PackedSortedSet
+
 _LOOKED_UP_MAX: Final = 100  # look up by rank up to 1 member in this many; beyond that, list all
 _ZADD_OPTIONS: Final = frozenset({"NX", "XX", "GT", "LT", "CH", "INCR"})
 
@@ -45,6 +48,11 @@ def zset(value: Any) -> SortedSet | None:
     if value is None or type(value) is SortedSet:
         return value
     raise WrongType
+
+
+def zset_or_view(value: Any) -> Ranked | None:
+    """Like `zset`, for a value that may be a view."""
+    return value if type(value) is PackedSortedSet else zset(value)
 
 
 @COMMANDS.write(
@@ -57,11 +65,9 @@ def do_zadd(context: Context, words: Words) -> Any:
     if len(words) != 4 or option(words[2]) in _ZADD_OPTIONS:
         return _zadd_with_options(store, words)
     score = number(words[2])
-    value = store.lend(key)
-    if type(value) is not SortedSet or key in store.deadlines:
-        value = zset(store.find_for_write(key))
-        if value is None:
-            value = store.data[key] = SortedSet()
+    value = zset_or_view(store.edit(key, words, SortedSet))
+    if value is None:
+        value = store.data[key] = SortedSet()
     return 1 if value.add(words[3], score) else 0
 
 
@@ -74,9 +80,9 @@ def _zadd_options(words: Words) -> tuple[set[str], int]:
         at += 1
     if (len(words) - at) % 2 or at == len(words):
         raise syntax_error()
-    if {"NX", "XX"} <= options:
+    if "NX" in options and "XX" in options:
         raise CommandError("XX and NX options at the same time are not compatible")
-    if {"GT", "LT"} <= options or ("NX" in options and options & {"GT", "LT"}):
+    if ("GT" in options) + ("LT" in options) + ("NX" in options) > 1:
         raise CommandError("GT, LT, and/or NX options at the same time are not compatible")
     if "INCR" in options and len(words) - at > 2:
         raise CommandError("INCR option supports a single increment-element pair")
@@ -86,7 +92,7 @@ def _zadd_options(words: Words) -> tuple[set[str], int]:
 def _zadd_with_options(store: Store, words: Words) -> Any:
     options, at = _zadd_options(words)
     pairs = [(words[i + 1], number(words[i])) for i in range(at, len(words), 2)]
-    value = zset(store.find_for_write(words[1]))
+    value = zset_or_view(store.edit(words[1], words, SortedSet))
     if value is None:
         if "XX" in options:
             return None if "INCR" in options else 0
@@ -127,7 +133,9 @@ def do_zincrby(context: Context, words: Words) -> float:
     if option(words[2]) in _ZADD_OPTIONS:  # Redis parses it as ZADD with INCR
         raise syntax_error()
     amount = number(words[2])
-    value = zset(store.find_for_write(key)) or SortedSet()
+    value = zset_or_view(store.edit(key, words, SortedSet))
+    if value is None or (type(value) is SortedSet and not value.scores):
+        value = SortedSet()
     score = amount + (value.score(member) or 0.0)
     if score != score:
         raise CommandError("resulting score is not a number (NaN)")
@@ -136,8 +144,8 @@ def do_zincrby(context: Context, words: Words) -> float:
     return score
 
 
-def _scores(value: Any) -> dict[Any, float]:
-    found = zset(value)
+def _scores(value: Any) -> Any:
+    found = zset_or_view(value)
     return {} if found is None else found.scores
 
 
@@ -147,7 +155,7 @@ def _scores(value: Any) -> dict[Any, float]:
 )  # fmt: skip
 def do_zrem(context: Context, words: Words) -> int:
     store = context.store
-    value = zset(store.find_for_write(words[1]))
+    value = zset_or_view(store.edit(words[1], words))
     if value is None:
         return 0
     removed = sum(value.discard(member) for member in words[2:])
@@ -158,19 +166,19 @@ def do_zrem(context: Context, words: Words) -> int:
 
 @COMMANDS.read("ZSCORE key member", "1.2.0", "Returns a score.", fast=True)
 def do_zscore(context: Context, words: Words) -> float | None:
-    value = zset(context.store.find(words[1]))
+    value = zset_or_view(context.store.peek(words[1], words))
     return None if value is None else value.score(words[2])
 
 
 @COMMANDS.read("ZMSCORE key member ...", "6.2.0", "Returns scores.", fast=True)
 def do_zmscore(context: Context, words: Words) -> list[float | None]:
-    value = zset(context.store.find(words[1])) or SortedSet()
+    value = zset_or_view(context.store.peek(words[1], words)) or SortedSet()
     return [value.score(member) for member in words[2:]]
 
 
 @COMMANDS.read("ZCARD key", "1.2.0", "Counts the members.", access="", fast=True)
 def do_zcard(context: Context, words: Words) -> int:
-    value = zset(context.store.find(words[1]))
+    value = zset_or_view(context.store.peek(words[1]))
     return 0 if value is None else len(value)
 
 
@@ -180,12 +188,12 @@ def _rank(store: Store, words: Words, from_highest: bool) -> Any:
         raise arity_error(str(words[0]).lower())
     if has_option and option(words[3]) != "WITHSCORE":
         raise syntax_error()
-    value = zset(store.find(words[1]))
+    value = zset_or_view(store.peek(words[1], words))
     rank = None if value is None else value.rank(words[2])
     if value is None or rank is None:
         return NIL_ARRAY if has_option else None
     rank = len(value) - 1 - rank if from_highest else rank
-    return [rank, value.scores[words[2]]] if has_option else rank
+    return [rank, value.score(words[2])] if has_option else rank
 
 
 @COMMANDS.read(
@@ -228,7 +236,7 @@ def _pop(store: Store, words: Words, place: int) -> Any:
         raise syntax_error()
     count = 1 if len(words) == 2 else positive(words[2])
     key = words[1]
-    value = zset(store.find_for_write(key))
+    value = zset_or_view(store.edit(key))
     if not value:
         return []
     if len(words) == 2:

@@ -26,7 +26,7 @@ from __future__ import annotations
 
 import heapq
 import sys
-from collections.abc import Callable, Iterator, MutableMapping
+from collections.abc import Callable, Iterator, MutableMapping, Sequence
 from random import Random
 from typing import Any, Final, Protocol
 
@@ -334,12 +334,22 @@ class Store:
 
     def find(self, key: Key) -> Any:
         """The live value of a key, or None. For reads: changes nothing."""
+        value = self._stored(key)
+        return self.data.live(key) if type(value) is Packed else value
+
+    def peek(self, key: Key, words: Sequence[Any] = ()) -> Any:
+        """Like `find`, but may return a view of a packed collection (`_digest.PackedView`).
+
+        The caller may look up only the command's `words` after the key, and must not keep the view.
+        """
+        value = self._stored(key)
+        return self.data.peek(key, value, words) if type(value) is Packed else value
+
+    def _stored(self, key: Key) -> Any:
         if key in self.deadlines and not self.check_ttl(key):
             return None
         value = self.data.get(key)  # may be packed, because mypyc compiles this to `dict.get`
-        if self.has_expiring_fields and self._is_over(value):
-            return None
-        return self.data.live(key) if type(value) is Packed else value
+        return None if self.has_expiring_fields and self._is_over(value) else value
 
     def _is_over(self, value: Any) -> bool:
         return type(value) is ExpiringHash and self.fields.is_over(value)
@@ -357,17 +367,29 @@ class Store:
         return self.kind(key) is not None
 
     def has_for_write(self, key: Key) -> bool:
-        """Whether `find_for_write` finds a value, with the same effects but no string decoded."""
+        """Whether `find_for_write` finds a value, with the same effects but no unpacking."""
         if key in self.deadlines:
             self.drop_due(key)
         kind = self.data.kind(key)
-        return kind is not None and (kind is str or kind is bytes or self.lend(key) is not None)
+        return kind is not None and (kind is str or kind is bytes or self.edit(key) is not None)
 
     def find_for_write(self, key: Key) -> Any:
         """The live value of a key, or None. An expired key is removed first."""
         if key in self.deadlines:
             self.drop_due(key)
         return self.lend(key)
+
+    def edit(self, key: Key, words: Sequence[Any] = (), new_kind: type | None = None) -> Any:
+        """Like `find_for_write`, but may return a view as `peek` does, which saves each change.
+
+        For a missing key, it may return an empty view of `new_kind`, whose first change creates the
+        key. The caller may store the command's `words` in a view, and formatted numbers.
+        """
+        if key in self.deadlines:
+            self.drop_due(key)
+        if self.has_expiring_fields:
+            self._drop_if_over(key)
+        return self.data.edit(key, words, new_kind, self.level > 1)
 
     def lend(self, key: Key) -> Any:
         """The value at a key, expired or not, for a command that may change it in place.

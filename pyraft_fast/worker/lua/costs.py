@@ -55,7 +55,7 @@ def size_of(context: Context, key: str) -> int:
     length = string_bytes(context, key)
     if length is not None:
         return length // BYTES_PER_UNIT
-    value = context.store.find(key)
+    value = context.store.peek(key)
     if isinstance(value, Stream):
         return STREAM_ENTRY_UNITS * len(value)
     return len(value) if isinstance(value, Sized) else 0

@@ -460,7 +460,7 @@ class Events:
         def run(node: Any, words: Words) -> Any:
             reply = function(node, words)
             for key in keys_of(words):
-                if node.store.find(key) is None:
+                if not node.store.has(key):
                     self.tell(node.store.number, MISS, "keymiss", key)
             return reply
 

@@ -8,7 +8,7 @@ nodes that ran the same operations have the same order, and snapshots preserve i
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, MutableSet, Set
-from typing import Any
+from typing import Any, ClassVar
 
 
 def in_order(members: Iterable[Any]) -> list[Any]:
@@ -19,9 +19,13 @@ def in_order(members: Iterable[Any]) -> list[Any]:
 
 
 class Members(Set[Any]):
-    """A copy of a set's members for a reply, in the order of `items`, which must be distinct."""
+    """A copy of a set's members for a reply, in the order of `items`, which must be distinct.
+
+    The encoder recognizes it by `__resp_set__`.
+    """
 
     __slots__ = ("items",)
+    __resp_set__: ClassVar[bool] = True
 
     def __init__(self, items: Iterable[Any]) -> None:
         self.items = tuple(items)
@@ -100,14 +104,6 @@ class RedisSet(MutableSet[Any]):
     def has(self, value: Any) -> bool:
         """Whether `value` is a member; faster than `in`."""
         return value in self.places
-
-    def has_all(self, values: Iterable[Any]) -> bool:
-        """Whether all `values` are members."""
-        places = self.places
-        for value in values:  # noqa: SIM110  # a generator costs more than the look-up
-            if value not in places:
-                return False
-        return True
 
     def discard(self, value: Any) -> None:
         """Remove a member if it is present."""

@@ -1,0 +1,556 @@
+# Reads and changes a packed collection without unpacking it. Included by _digest.pyx.
+#
+# A view has the methods that the commands use on the unpacked type, so one handler serves both. It
+# scans the bytes for each call, as Redis does with a listpack. A change copies them into a new
+# packed value, which equals what packing the changed collection would give.
+#
+# A view lives for one command, and a key has at most one at a time. `open_view` checks the value
+# and the command's words beforehand, so no method of a view has to fall back on unpacking.
+
+from cpython.list cimport PyList_New, PyList_SET_ITEM
+from libc.string cimport memcmp
+
+cdef extern from "endian.h":
+    u64 be64toh(u64 bits)
+    u64 htobe64(u64 bits)
+
+cdef extern from "packed_value.h":
+    object packed_blank(PyTypeObject* kind, int code, Py_ssize_t size)
+
+cdef extern from "word_text.h":
+    object word_text(const char* data, Py_ssize_t size)
+
+cdef extern from "Python.h":
+    Py_ssize_t PySlice_AdjustIndices(Py_ssize_t, Py_ssize_t*, Py_ssize_t*, Py_ssize_t)
+
+cdef enum:
+    # After views have scanned this many elements, the next value is unpacked. That most likely hits
+    # a large and busy one, for which scanning costs the most. It also bounds one command's work.
+    SCANNED_MAX = 1 << 17
+    VIEW_COST = 16  # of opening a view, in scanned elements
+    SCORE_BYTES = 9
+    # First bytes of msgpack values
+    FIXMAP = 0x80
+    FIXARRAY = 0x90
+    FLOAT_64 = 0xCB
+    ARRAY_16 = 0xDC
+    MAP_16 = 0xDE
+
+cdef enum Layout:  # what one entry consists of
+    ONE_TEXT
+    TWO_TEXTS
+    TEXT_AND_SCORE
+
+ctypedef const unsigned char* Cursor
+
+cdef struct Text:
+    Cursor data
+    Py_ssize_t size
+
+
+cdef inline Text text_at(Cursor at) noexcept:
+    """The string that starts at `at`. Its `data` is NULL if something else starts there."""
+    if at[0] & 0xE0 == FIXSTR:
+        return Text(at + 1, at[0] & 0x1F)
+    if at[0] == STR_8:
+        return Text(at + 2, at[1])
+    if at[0] == STR_16:
+        return Text(at + 3, at[1] << 8 | at[2])
+    return Text(NULL, 0)
+
+
+cdef inline Cursor after_text(Cursor at) noexcept:
+    cdef Text text = text_at(at)
+    return text.data + text.size
+
+
+cdef inline object decoded(Cursor at):
+    cdef Text text = text_at(at)
+    return word_text(<const char*> text.data, text.size)
+
+
+cdef inline object encoded(str word, Text* text):
+    """Point `text` at a word's bytes, and return the object that keeps them alive."""
+    if PyUnicode_IS_ASCII(word):
+        text[0] = Text(<Cursor> PyUnicode_DATA(word), PyUnicode_GET_LENGTH(word))
+        return word
+    data = PyUnicode_AsEncodedString(word, "utf-8", "surrogateescape")
+    text[0] = Text(<Cursor> PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
+    return data
+
+
+cdef inline Py_ssize_t packed_size(Text text) noexcept:
+    return text.size + (1 if text.size < 32 else 2 if text.size <= 0xFF else 3)
+
+
+cdef unsigned char* write_text(unsigned char* at, Text text) noexcept:
+    """Write a string of less than 64 KiB, and return its end."""
+    cdef unsigned char* end = at + packed_size(text)
+    if text.size < 32:
+        at[0] = FIXSTR | text.size
+    elif text.size <= 0xFF:
+        at[0], at[1] = STR_8, text.size
+    else:
+        at[0], at[1], at[2] = STR_16, text.size >> 8, text.size & 0xFF
+    memcpy(end - text.size, text.data, text.size)
+    return end
+
+
+cdef inline int compare_texts(Text one, Text other) noexcept:
+    cdef int order = memcmp(one.data, other.data, min(one.size, other.size))
+    return order if order else (one.size > other.size) - (one.size < other.size)
+
+
+cdef bint is_ranked_before(str member, double score, str other, double other_score) except -1:
+    cdef Text text, other_text
+    if score != other_score:
+        return score < other_score
+    _owners = encoded(member, &text), encoded(other, &other_text)
+    return compare_texts(text, other_text) < 0
+
+
+cdef inline double score_at(Cursor at) noexcept:
+    cdef u64 bits
+    cdef double score
+    memcpy(&bits, at + 1, 8)
+    bits = be64toh(bits)
+    memcpy(&score, &bits, 8)
+    return score
+
+
+cdef inline void write_score(unsigned char* at, double score) noexcept:
+    cdef u64 bits = htobe64(digest_bits(score))
+    at[0] = FLOAT_64
+    memcpy(at + 1, &bits, 8)
+
+
+cdef inline Cursor after_entry(Cursor at, Layout layout) noexcept:
+    at = after_text(at)
+    if layout == ONE_TEXT:
+        return at
+    return after_text(at) if layout == TWO_TEXTS else at + SCORE_BYTES
+
+
+@cython.no_gc
+cdef class PackedView:
+    """The entries of a packed collection. Each starts with a string."""
+
+    cdef Keyspace data
+    cdef object key
+    cdef object packed  # None until a new collection gets its first entry
+    cdef bint is_new  # the key does not exist yet
+    cdef int code
+    cdef Layout layout
+    cdef Py_ssize_t count
+    cdef Cursor first
+    cdef Cursor end
+
+    def __len__(self):
+        return self.count
+
+    def __contains__(self, word):
+        return self.find(word) is not NULL
+
+    cdef Cursor entry(self, Py_ssize_t place) noexcept:
+        """The entry at a place from 0 to `count`."""
+        cdef Cursor at = self.first
+        if place == self.count:
+            return self.end
+        for _ in range(place):
+            at = after_entry(at, self.layout)
+        return at
+
+    cdef Cursor indexed(self, Py_ssize_t index) except NULL:
+        """The entry at an index, which may be negative."""
+        if not -self.count <= index < self.count:
+            raise IndexError("index out of range")
+        return self.entry(index + self.count if index < 0 else index)
+
+    cdef Cursor find(self, object word) except? NULL:
+        """The entry that starts with `word`, or NULL."""
+        cdef Text sought, text
+        cdef Cursor at = self.first
+        if type(word) is not str:
+            return NULL
+        _owner = encoded(<str> word, &sought)
+        while at < self.end:
+            text = text_at(at)
+            if text.size == sought.size and (
+                text.size == 0
+                # Names often differ only at the end, and this test is cheaper than the call.
+                or text.data[text.size - 1] == sought.data[text.size - 1]
+                and memcmp(text.data, sought.data, text.size) == 0
+            ):
+                return at
+            at = after_entry(at, self.layout)
+        return NULL
+
+    cdef list listed(self, Py_ssize_t start, Py_ssize_t stop, bint in_pairs, bint backwards):
+        """The first element of each entry in a slice, or both elements if `in_pairs`."""
+        cdef Py_ssize_t count = PySlice_AdjustIndices(self.count, &start, &stop, 1), done, place
+        cdef list found = PyList_New(count << in_pairs)
+        cdef Cursor at = self.entry(start)
+        for done in range(count):
+            place = (count - 1 - done if backwards else done) << in_pairs
+            fill(found, place, decoded(at))
+            if in_pairs and self.layout == TWO_TEXTS:
+                fill(found, place + 1, decoded(after_text(at)))
+            elif in_pairs:
+                fill(found, place + 1, score_at(after_text(at)))
+            at = after_entry(at, self.layout)
+        return found
+
+    cdef unsigned char* splice(
+        self, Cursor start, Cursor stop, Py_ssize_t gap_bytes, Py_ssize_t added
+    ) except NULL:
+        """Move on to a copy with a gap in place of `start` to `stop`, and `added` more entries.
+
+        Returns the gap, which the caller fills before it calls `save`. Old cursors become invalid.
+        """
+        cdef bint is_map = self.layout == TWO_TEXTS
+        cdef Py_ssize_t length = (self.count + added) << (self.layout == TEXT_AND_SCORE)
+        cdef Py_ssize_t header = 1 if length < 16 else 3
+        cdef Py_ssize_t before = start - self.first, behind = self.end - stop
+        packed = packed_blank(_packed_kind, self.code, header + before + gap_bytes + behind)
+        cdef unsigned char* at = (<packed_value*> packed).data
+        if header == 1:
+            at[0] = (FIXMAP if is_map else FIXARRAY) | length
+        else:
+            at[0], at[1], at[2] = MAP_16 if is_map else ARRAY_16, length >> 8, length & 0xFF
+        at += header
+        if before:
+            memcpy(at, self.first, before)
+        if behind:
+            memcpy(at + before + gap_bytes, stop, behind)
+        self.packed, self.first, self.end = packed, at, at + before + gap_bytes + behind
+        self.count += added
+        return at + before
+
+    cdef int save(self) except -1:
+        """Store the changed bytes at the key."""
+        self.data.put(self.key, self.packed)
+        if self.is_new and self.data.notes.noting():
+            self.data.notes.write(self.key)
+        self.is_new = False
+        return 0
+
+    cdef int put_word(self, Cursor start, Cursor stop, str word) except -1:
+        """Replace one string with `word`, or insert it as an entry if `start` is `stop`."""
+        cdef Text text
+        _owner = encoded(word, &text)
+        write_text(self.splice(start, stop, packed_size(text), start == stop), text)
+        return self.save()
+
+    cdef int remove(self, Cursor at) except -1:
+        self.splice(at, after_entry(at, self.layout), 0, -1)
+        return self.save()
+
+
+cdef inline void fill(list items, Py_ssize_t place, object item) noexcept:
+    add_ref(<PyObject*> item)
+    PyList_SET_ITEM(items, place, item)
+
+
+@cython.final
+@cython.no_gc
+cdef class PackedHash(PackedView):
+    """Stands in for a dict."""
+
+    def __iter__(self):
+        return iter(self.listed(0, self.count, False, False))
+
+    def flat(self, /):
+        """Each field, followed by its value."""
+        return self.listed(0, self.count, True, False)
+
+    def values(self, /):
+        return self.listed(0, self.count, True, False)[1::2]
+
+    def get(self, field, default=None, /):
+        cdef Cursor at = self.find(field)
+        return default if at is NULL else decoded(after_text(at))
+
+    def pop(self, field, default, /):
+        cdef Cursor at = self.find(field)
+        if at is NULL:
+            return default
+        value = decoded(after_text(at))
+        self.remove(at)
+        return value
+
+    def __setitem__(self, str field not None, str value not None):
+        cdef Text name, text
+        cdef Cursor at = self.find(field)
+        cdef unsigned char* gap
+        if at is not NULL:
+            self.put_word(after_text(at), after_entry(at, TWO_TEXTS), value)
+            return
+        _owners = encoded(field, &name), encoded(value, &text)
+        gap = self.splice(self.end, self.end, packed_size(name) + packed_size(text), 1)
+        write_text(write_text(gap, name), text)
+        self.save()
+
+
+@cython.final
+@cython.no_gc
+cdef class PackedSet(PackedView):
+    """Stands in for a RedisSet, and for its list `items`."""
+
+    @property
+    def items(self):
+        return self
+
+    def __getitem__(self, Py_ssize_t index):
+        return decoded(self.indexed(index))
+
+    def members(self, /):
+        """All members, in order."""
+        return self.listed(0, self.count, False, False)
+
+    def has(self, member, /):
+        return self.find(member) is not NULL
+
+    def insert(self, str member not None, /):
+        if self.find(member) is not NULL:
+            return False
+        self.put_word(self.end, self.end, member)
+        return True
+
+    def take(self, member, /):
+        cdef Cursor at = self.find(member)
+        if at is not NULL:
+            self.replace_with_last(at)
+        return at is not NULL
+
+    def take_at(self, Py_ssize_t place, /):
+        cdef Cursor at = self.indexed(place)
+        member = decoded(at)
+        self.replace_with_last(at)
+        return member
+
+    cdef int replace_with_last(self, Cursor at) except -1:
+        """Remove a member as `RedisSet` does, since the order is part of the state."""
+        cdef Cursor last = self.entry(self.count - 1), behind = after_text(at)
+        cdef Py_ssize_t last_bytes = self.end - last
+        cdef unsigned char* gap
+        if at == last:
+            return self.remove(at)
+        _old = self.packed  # keeps the cursors valid
+        gap = self.splice(at, self.end, last_bytes + (last - behind), -1)
+        memcpy(gap, last, last_bytes)
+        memcpy(gap + last_bytes, behind, last - behind)
+        return self.save()
+
+
+@cython.final
+@cython.no_gc
+cdef class PackedList(PackedView):
+    """Stands in for a RedisList."""
+
+    def __getitem__(self, Py_ssize_t index):
+        return decoded(self.indexed(index))
+
+    def __setitem__(self, Py_ssize_t index, str element not None):
+        cdef Cursor at = self.indexed(index)
+        self.put_word(at, after_text(at), element)
+
+    def between(self, Py_ssize_t start, Py_ssize_t stop, /):
+        return self.listed(start, stop, False, False)
+
+    def append(self, str element not None, /):
+        self.put_word(self.end, self.end, element)
+
+    def appendleft(self, str element not None, /):
+        self.put_word(self.first, self.first, element)
+
+    def extend(self, elements, /):
+        for element in elements:
+            self.put_word(self.end, self.end, <str?> element)
+
+    def extendleft(self, elements, /):
+        for element in elements:
+            self.put_word(self.first, self.first, <str?> element)
+
+    def pop(self, /):
+        return self.take_at(-1)
+
+    def popleft(self, /):
+        return self.take_at(0)
+
+    cdef object take_at(self, Py_ssize_t index):
+        cdef Cursor at = self.indexed(index)
+        element = decoded(at)
+        self.remove(at)
+        return element
+
+    def keep(self, Py_ssize_t start, Py_ssize_t stop, /):
+        """Remove the elements outside a slice."""
+        cdef Py_ssize_t count = PySlice_AdjustIndices(self.count, &start, &stop, 1)
+        cdef Cursor kept = self.entry(start)
+        cdef Py_ssize_t size = self.entry(start + count) - kept
+        if count < self.count:
+            _old = self.packed  # keeps the cursor valid
+            memcpy(self.splice(self.first, self.end, size, count - self.count), kept, size)
+            self.save()
+
+
+@cython.final
+@cython.no_gc
+cdef class PackedSortedSet(PackedView):
+    """Stands in for a SortedSet, and for its dict `scores`. The entries are in rank order."""
+
+    @property
+    def scores(self):
+        return self
+
+    def score(self, member, /):
+        cdef Cursor at = self.find(member)
+        return None if at is NULL else score_at(after_text(at))
+
+    def rank(self, member, /):
+        cdef Cursor at = self.find(member)
+        cdef Text text
+        if at is NULL:
+            return None
+        text = text_at(at)
+        return self.place_of(score_at(after_text(at)), &text, False)
+
+    def flat(self, Py_ssize_t start, Py_ssize_t stop, bint backwards=False, /):
+        return self.listed(start, stop, True, backwards)
+
+    def members(self, Py_ssize_t start, Py_ssize_t stop, bint backwards=False, /):
+        return self.listed(start, stop, False, backwards)
+
+    def place_of_score(self, double score, bint above, /):
+        return self.place_of(score, NULL, above)
+
+    def place_of_key(self, str key not None, bint above, /):
+        data = key.encode("latin-1")
+        cdef Text text = Text(<Cursor> PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
+        return self.place_of(score_at(after_text(self.first)), &text, above) if self.count else 0
+
+    cdef Py_ssize_t place_of(self, double score, const Text* member, bint above) noexcept:
+        """The first rank at or, with `above`, after (score, member). NULL equals any member."""
+        cdef Cursor at = self.first
+        cdef Py_ssize_t place
+        cdef double own
+        for place in range(self.count):
+            own = score_at(after_text(at))
+            if own > score or own == score and (
+                0 if member is NULL else compare_texts(text_at(at), member[0])
+            ) >= <int> above:
+                return place
+            at = after_entry(at, TEXT_AND_SCORE)
+        return self.count
+
+    def add(self, str member not None, double score, /):
+        cdef Text text
+        cdef Cursor at = self.find(member)
+        cdef bint is_new = at is NULL
+        if not is_new:
+            if score_at(after_text(at)) == score:
+                return False
+            self.splice(at, after_entry(at, TEXT_AND_SCORE), 0, -1)
+        _owner = encoded(member, &text)
+        at = self.entry(self.place_of(score, &text, False))
+        write_score(
+            write_text(self.splice(at, at, packed_size(text) + SCORE_BYTES, 1), text), score
+        )
+        self.save()
+        return is_new
+
+    def discard(self, member, /):
+        cdef Cursor at = self.find(member)
+        if at is not NULL:
+            self.remove(at)
+        return at is not NULL
+
+    def pop_at(self, Py_ssize_t place, /):
+        cdef Cursor at = self.indexed(place)
+        pair = decoded(at), score_at(after_text(at))
+        self.remove(at)
+        return pair
+
+    def delete(self, Py_ssize_t start, Py_ssize_t stop, /):
+        cdef Py_ssize_t count = PySlice_AdjustIndices(self.count, &start, &stop, 1)
+        self.splice(self.entry(start), self.entry(start + count), 0, -count)
+        self.save()
+        return count
+
+
+cdef PackedView blank_view(int code):
+    """A view without entries, or None if the type has no view."""
+    cdef PackedView view
+    cdef int form = _forms_by_code[code]
+    if form == IS_DICT:
+        view = PackedHash.__new__(PackedHash)
+        view.layout = TWO_TEXTS
+    elif form == FORM_SCORES:
+        view = PackedSortedSet.__new__(PackedSortedSet)
+        view.layout = TEXT_AND_SCORE
+    elif form == FORM_ITEMS:
+        view = PackedSet.__new__(PackedSet)
+    elif form == FORM_RUN:
+        view = PackedList.__new__(PackedList)
+    else:
+        return None
+    view.code = code
+    return view
+
+
+cdef Py_ssize_t attach(PackedView view, object packed) noexcept:
+    """Point a view at a value. Returns its number of elements, or -1 if it cannot be scanned.
+
+    That is the case if a program has stored anything but strings in it.
+    """
+    cdef packed_value* held = <packed_value*> packed
+    cdef Cursor at = held.data
+    cdef bint is_short = at[0] < ARRAY_16
+    cdef Py_ssize_t length = at[0] & 0x0F if is_short else at[1] << 8 | at[2]
+    at += 1 if is_short else 3
+    view.packed, view.first, view.end = packed, at, held.data + held.size
+    view.count = length >> (view.layout == TEXT_AND_SCORE)
+    if view.layout == TEXT_AND_SCORE:
+        return length  # packing has checked the types
+    length <<= view.layout == TWO_TEXTS
+    for _ in range(length):
+        at = after_text(at)
+        if at is NULL:
+            return -1
+    return length
+
+
+cdef PackedView open_view(
+    Keyspace data, object key, object packed, int code, object words, bint is_write
+):
+    """A view of `packed`, or of a new collection if that is None, for a command with `words`.
+
+    Returns None if the command needs the unpacked value.
+    """
+    cdef PackedView view = blank_view(code)
+    cdef Py_ssize_t elements = 0, count, cost, at
+    cdef PyObject* word
+    if view is None or type(key) is not str or not (PyList_Check(words) or PyTuple_Check(words)):
+        return None
+    if packed is not None:
+        elements = attach(view, packed)
+        if elements < 0:
+            return None
+    count = PySequence_Fast_GET_SIZE(words)
+    data.scanned += (VIEW_COST + elements + count) * max(count - 2, 1)
+    if data.scanned > SCANNED_MAX:
+        data.scanned = 0
+        return None
+    cost = (view.end - view.first) + ELEMENT_COST * elements
+    for at in range(2, count):
+        word = <PyObject*> PySequence_Fast_GET_ITEM(words, at)
+        if kind_of(word) == &PyUnicode_Type:
+            if not (is_common(word) or is_text(<object> word)):  # its bytes stand for another str
+                return None
+            cost += ELEMENT_COST + PyUnicode_GET_LENGTH(<object> word)
+        elif is_write or not is_fixed(word):  # a read may look for a number, and will not find it
+            return None
+    if is_write and cost > PACKED_COST_MAX:
+        return None
+    view.data, view.key, view.is_new = data, key, packed is None
+    return view
