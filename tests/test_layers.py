@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -241,3 +242,14 @@ def test_importing_any_module_leaves_logging_alone() -> None:
         "assert not logging.getLogger('pyraft_fast').level\n"
     )
     subprocess.run([sys.executable, "-c", code], check=True, cwd=ROOT)
+
+
+def test_no_test_file_is_imported() -> None:
+    """Shared helpers belong in support modules. The search also covers programs in strings."""
+    pattern = re.compile(r"^\W*(?:from|import) (?:tests\b|\.)[\w., ]*\btest_\w+", re.MULTILINE)
+    found = {
+        str(path.relative_to(ROOT)): lines
+        for path in (ROOT / "tests").rglob("*.py")
+        if (lines := pattern.findall(path.read_text()))
+    }
+    assert not found
