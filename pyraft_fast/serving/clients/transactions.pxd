@@ -33,12 +33,12 @@ cdef class Transaction(Origin):
     cpdef bint accept(self, Origin connection, Row row, list words) except -1
     cdef _add(self, Row row, list words)
     @cython.locals(row=Row, writes=bint, is_watched=bint)
-    cdef bint _exec(self) except -1
+    cdef bint _exec(self, Row command) except -1
     cdef bint _may_pipeline(self) except -1
     @cython.locals(caller=Caller, row=Row, at=Py_ssize_t)
     cdef _admit_again(self)
     @cython.locals(together=Row)
-    cdef Row _as_one_read(self)
+    cdef Row _as_one_read(self, Row command)
     @cython.locals(row=Row)
     cpdef _run_reads(self, host, _)
     cpdef deliver(self, value, source)

@@ -90,7 +90,7 @@ class Transaction(Origin):
         """Take a command that the gate has admitted. False: it has to come again later."""
         try:
             if row.name == "exec":
-                return self._exec()
+                return self._exec(row)
             if not row.spec.in_multi:
                 self._add(row.whole, words)  # no command waits inside a transaction
                 connection.reply(QUEUED)
@@ -149,7 +149,7 @@ class Transaction(Origin):
 
         return row.as_read(enter)
 
-    def _exec(self) -> bool:
+    def _exec(self, command: Row) -> bool:
         connection, front = self.connection, self._front
         is_watched = connection in front.watching.by_client
         self._is_pipelined = not is_watched and self._may_pipeline()
@@ -177,10 +177,10 @@ class Transaction(Origin):
         elif writes:
             front.proposer.write_together(self, connection, self.commands)
         elif self._is_pipelined:
-            self.read = self._as_one_read()
+            self.read = self._as_one_read(command)
         else:
             self._is_read = True
-            front.reader.read(self, self._as_one_read(), ["exec"])
+            front.reader.read(self, self._as_one_read(command), ["exec"])
             if not self.waiting:
                 connection.reply(self._reply())
                 return True
@@ -234,9 +234,10 @@ class Transaction(Origin):
             )
         return front.gate.unavailable()
 
-    def _as_one_read(self) -> Row:
+    def _as_one_read(self, command: Row) -> Row:
         together = Row("exec", self._run_reads, 1, UNLIMITED, {}, UNREPORTED)
         together.read = True
+        together.whole = command  # by default it is its own, and only a collection could free it
         return together
 
     def _run_reads(self, host: Any, _: Any) -> Any:
