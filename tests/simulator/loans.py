@@ -88,8 +88,8 @@ class Loans:
 
     def _timing(self, raft: Raft, clock_ms: int) -> None:
         rules = self.checks.rules
-        logged_ms = rules.committed[rules.commit].time_ms
         for holder in self.holders():
+            logged_ms = rules.committed[rules.commit].time_ms
             horizon_ms = holder.borrower.horizon_ms
             require(clock_ms <= max(horizon_ms, logged_ms), "no read is past a loan's horizon",
                     raft.nid, clock_ms, holder.nid, horizon_ms)  # fmt: skip
