@@ -110,10 +110,8 @@ CORE_STDLIB = {
 # listed with the reason.
 BACKWARDS: dict[str, tuple[set[str], str]] = {
     "serving.clients.connection": (
-        {"serving.clients.connection_commands", "serving.clients.front",
-         "serving.clients.monitoring",
-         "serving.clients.subscribing", "serving.clients.tracking",
-         "serving.clients.tracking_commands", "serving.clients.transactions"},
+        {"serving.clients.front", "serving.clients.monitoring", "serving.clients.subscribing",
+         "serving.clients.transactions"},
         "what is done for a connection gets it as it is: a protocol would repeat all its fields",
     ),
     "serving.process.service": (

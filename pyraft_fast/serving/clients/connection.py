@@ -28,7 +28,6 @@ from pyraft_fast.limits import SUBSCRIBER_BYTES_MAX
 from pyraft_fast.protocol.failures import with_details
 from pyraft_fast.protocol.replies import NO_REPLY
 from pyraft_fast.serving.clients import monitoring, transactions
-from pyraft_fast.serving.clients.connection_commands import MUTE, SKIP, SPEAK
 from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.long_reads import in_steps
 from pyraft_fast.serving.clients.parked import Parked
@@ -48,6 +47,7 @@ logger = logging.getLogger(__name__)
 
 TAKE_MAX = 1024  # commands taken from the parser at a time
 SMALL_OUTPUT_BYTES = 4096
+SPEAK, SKIP, MUTE = range(3)  # CLIENT REPLY ON, SKIP, OFF
 WEIGHED_ONE_IN: Final = 4  # how often the reply size of a single-key write is estimated
 _append: Any = deque.append  # faster than looking them up; see `origin`
 _popleft: Any = deque.popleft

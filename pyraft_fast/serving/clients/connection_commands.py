@@ -9,7 +9,7 @@ Replies match Redis 7.2 (https://redis.io/commands/?group=connection).
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from pyraft_fast.address import address_of
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
@@ -25,6 +25,7 @@ from pyraft_fast.serving.clients import (
     transactions,
 )
 from pyraft_fast.serving.clients.client_memory import unsent_bytes
+from pyraft_fast.serving.clients.connection import MUTE, SKIP, SPEAK, Connection
 from pyraft_fast.serving.clients.transactions import Transaction
 from pyraft_fast.serving.replica.reads import Level
 from pyraft_fast.serving.replica.row import NOWHERE
@@ -40,12 +41,8 @@ from pyraft_fast.worker.syntax import ANY
 from pyraft_fast.worker.waiting import Unblocked
 from pyraft_fast.worker.words import integer, positive
 
-if TYPE_CHECKING:
-    from pyraft_fast.serving.clients.connection import Connection
-
 SERVER_NAME: Final = "redis"  # what client libraries expect to see in HELLO
 NO_CLIENT_ID: Final = "client-id should be greater than 0"
-SPEAK, SKIP, MUTE = range(3)  # CLIENT REPLY ON, SKIP, OFF
 
 OK: Final = Status("OK")
 COMMANDS: Final = Commands("connection")
@@ -174,7 +171,7 @@ def multi(connection: Connection, words: Words) -> Any:
         raise CommandError("MULTI calls can not be nested")
     connection.last_command = "multi"
     connection.transaction = Transaction(connection)
-    return True
+    return True  # OK, and quicker to encode
 
 
 @COMMANDS.connection(
