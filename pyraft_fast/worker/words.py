@@ -25,7 +25,7 @@ INTEGER_CHARS_SURE: Final = 18  # this many digits always fit into 64 bits
 FLOAT_CHARS_MAX: Final = 5 * 1024
 SMALL_MAX: Final = 1023  # most counters and indexes are small, so their strings are shared
 SMALL: Final = tuple(map(str, range(SMALL_MAX + 1)))
-_BY_DIGITS: Final = {digits: value for value, digits in enumerate(SMALL)}
+_BY_DIGITS: Final = {"-1": -1, **{digits: value for value, digits in enumerate(SMALL)}}
 
 NOVALUES: Final = "NOVALUES"
 _SCAN_COUNT: Final = 10
