@@ -118,11 +118,8 @@ BACKWARDS: dict[str, tuple[set[str], str]] = {
         {"serving.process.stopping"}, "the steps of an end are those of the service",
     ),
     "worker.data.store": (
-        {"worker.acl.users", "worker.notifications.changes", "worker.data.databases",
-         "worker.notifications.events", "worker.data.watches"},
-        "parts of the store, which look at the rest",
+        {"worker.data.databases"}, "it hands out whole stores, and each store can reach the others",
     ),
-    "worker.data.databases": ({"worker.acl.users"}, "users lie in one of them"),
 }  # fmt: skip
 
 

@@ -17,6 +17,7 @@ from pyraft_fast.rdb.payload import is_empty, restore_libraries
 from pyraft_fast.serialization import packb, unpackb
 from pyraft_fast.sharding.state import ENTRY, Directory
 from pyraft_fast.worker.acl import users
+from pyraft_fast.worker.acl.entries import do_change
 from pyraft_fast.worker.admin import shared_settings
 from pyraft_fast.worker.commands.functions import do_function
 from pyraft_fast.worker.data.store import Context, Store
@@ -97,8 +98,8 @@ def _change_functions(node: Context, words: Words) -> Any:
 
 
 CHANGES: Final[dict[str, Callable[[Any, Any], Any]]] = {
-    users.SET: users.do_change,
-    users.DELETE: users.do_change,
+    users.SET: do_change,
+    users.DELETE: do_change,
     shared_settings.SHARE: shared_settings.do_share,
     FUNCTION: _change_functions,
 }

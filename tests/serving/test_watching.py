@@ -19,6 +19,7 @@ from pyraft_fast.serving.clients.watching import Watching
 from pyraft_fast.serving.upgrades.agreeing import LEGACY
 from pyraft_fast.serving.upgrades.programs import Unable
 from pyraft_fast.serving.upgrades.standstill import check_known
+from pyraft_fast.worker.commands.watch_entries import do_watch
 from pyraft_fast.worker.data import watches
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, Agreement, Meaning
 from pyraft_fast.worker.data.store import Store
@@ -301,6 +302,6 @@ def test_a_watch_that_came_too_early_is_to_be_tried_again() -> None:
     """A new leader may accept it before the entry that raises the level."""
     node = SimpleNamespace(store=Store())
     with pytest.raises(TryAgain):
-        watches.do_watch(node, [watches.WATCH, [1, 1, 1], ["key"], True])
+        do_watch(node, [watches.WATCH, [1, 1, 1], ["key"], True])
     node.store.agree(Agreement(level=watches.LEVEL))
-    assert watches.do_watch(node, [watches.WATCH, [1, 1, 1], ["key"], True]) == "OK"
+    assert do_watch(node, [watches.WATCH, [1, 1, 1], ["key"], True]) == "OK"

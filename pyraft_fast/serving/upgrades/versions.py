@@ -39,11 +39,12 @@ from pyraft_fast.serving.upgrades.programs import Function, Functions, lacking
 from pyraft_fast.storage import names
 from pyraft_fast.storage.disk import OS_DISK, Disk
 from pyraft_fast.storage.small import read_small, write_small
+from pyraft_fast.worker.acl.entries import do_change as do_change_users
 from pyraft_fast.worker.acl.users import DELETE as DELETE_USERS
 from pyraft_fast.worker.acl.users import SET as SET_USER
-from pyraft_fast.worker.acl.users import do_change as do_change_users
 from pyraft_fast.worker.admin.machine_state import summaries
 from pyraft_fast.worker.admin.shared_settings import SHARE, do_share
+from pyraft_fast.worker.commands.watch_entries import do_exec, do_unwatch, do_watch
 from pyraft_fast.worker.data.agreement import (
     AGREE,
     COMPLETE_LEVEL,
@@ -62,7 +63,7 @@ from pyraft_fast.worker.data.agreement import (
 from pyraft_fast.worker.data.databases import COUNT, COUNT_FIRST, do_count
 from pyraft_fast.worker.data.databases import LEVEL as DATABASES_LEVEL
 from pyraft_fast.worker.data.store import Context
-from pyraft_fast.worker.data.watches import EXEC, UNWATCH, WATCH, do_exec, do_unwatch, do_watch
+from pyraft_fast.worker.data.watches import EXEC, UNWATCH, WATCH
 from pyraft_fast.worker.spec import CONNECTION, SPECS, Source, declared, level_of, mark
 from pyraft_fast.worker.upgrading import MIGRATE, MachineVersions, Note, early_pin
 

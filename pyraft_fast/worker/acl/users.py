@@ -12,20 +12,17 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-from pyraft_fast.errors import CommandError, RaftException, TryAgain, WrongPass
+from pyraft_fast.errors import CommandError, RaftException, WrongPass
 from pyraft_fast.future import Future
 from pyraft_fast.limits import USERS_CHARS_MAX, USERS_MAX
 from pyraft_fast.passwords import trim
 from pyraft_fast.protocol.replies import Status
 from pyraft_fast.worker.acl.denials import Denials
 from pyraft_fast.worker.acl.user import Denial, User, hash_of, knows_all
+from pyraft_fast.worker.data.interfaces import Database, NamedDatabases
 from pyraft_fast.worker.spec import built_in
-
-if TYPE_CHECKING:
-    from pyraft_fast.worker.data.databases import Databases
-    from pyraft_fast.worker.data.store import Context, Store
 
 LEVEL: Final = 2  # the agreement level that introduced users
 STORE: Final = "acl:users"  # no machine has such a name
@@ -57,7 +54,7 @@ class Users:
         "propose",
     )  # fmt: skip
 
-    def __init__(self, databases: Databases) -> None:
+    def __init__(self, databases: NamedDatabases) -> None:
         self._databases = databases
         self._read: dict[str, tuple[str, User]] = {}  # parsed users, each with its source text
         self._chars: int | None = None  # of all names and rules; None until they are counted
@@ -77,7 +74,7 @@ class Users:
     # In the log
 
     @property
-    def _store(self) -> Store:
+    def _store(self) -> Database:
         return self._databases.enter(STORE)
 
     def find(self, name: str) -> User | None:
@@ -124,7 +121,7 @@ class Users:
         if self._chars is not None:
             self._chars -= sum(map(self._chars_of, found))
 
-        def forget(store: Store) -> None:
+        def forget(store: Database) -> None:
             for name in found:
                 store.delete(name)
 
@@ -221,10 +218,3 @@ def _at_once() -> Future:
     answer = Future()
     answer.set(None)
     return answer
-
-
-def do_change(context: Context, words: list[Any]) -> Any:
-    """Entry `SET name rules`, or `DELETE names`."""
-    if context.store.level < LEVEL:
-        raise TryAgain("not all nodes supported users when this change was logged; try again")
-    return context.store.databases.users.apply(words)

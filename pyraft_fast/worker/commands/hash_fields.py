@@ -9,6 +9,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.rdb.hashes import END_MS_MAX
 from pyraft_fast.worker.commands.expiry import TIME_UNITS
 from pyraft_fast.worker.commands.hashes import hash_of
+from pyraft_fast.worker.data.interfaces import Database
 from pyraft_fast.worker.data.store import Context, Store
 from pyraft_fast.worker.notifications import events
 from pyraft_fast.worker.spec import Commands
@@ -43,7 +44,7 @@ class _Request(NamedTuple):
     values: Words  # for HSETEX
 
 
-def _deadline(store: Store, word: Any, unit: str, name: Any) -> int:
+def _deadline(store: Database, word: Any, unit: str, name: Any) -> int:
     value = integer(word)
     if value < 0:
         raise CommandError("invalid expire time, must be >= 0")
@@ -61,7 +62,7 @@ def _count(word: Any, error: str) -> int:
     return count
 
 
-def _parse(store: Store, words: Words, at: int, choices: _Choices, width: int = 1) -> _Request:
+def _parse(store: Database, words: Words, at: int, choices: _Choices, width: int = 1) -> _Request:
     """Read options and FIELDS, in any order. Each field takes `width` words."""
     options: set[str] = set()
     deadline, listed = None, words[:0]
@@ -150,7 +151,7 @@ def _on_expire(look: events.Look, reply: Any) -> Iterator[events.Event]:
     return _told(look, *["hexpire"] * (CHANGED in reply), *["hdel"] * (DELETED in reply))
 
 
-def _lifetime_events(store: Store, request: _Request) -> list[str]:
+def _lifetime_events(store: Database, request: _Request) -> list[str]:
     if request.deadline is None:
         return []
     return ["hdel" if store.is_due(request.deadline) else "hexpire"]

@@ -52,6 +52,7 @@ from pyraft_fast.worker.data.codes import (
 )
 from pyraft_fast.worker.data.databases import Databases
 from pyraft_fast.worker.data.field_expiry import FieldExpiry
+from pyraft_fast.worker.data.interfaces import Key as Key
 from pyraft_fast.worker.data.libraries import Libraries
 from pyraft_fast.worker.data.scans import Scans
 from pyraft_fast.worker.data.script_cache import ScriptCache
@@ -70,7 +71,6 @@ from pyraft_fast.worker.types import (
 )
 from pyraft_fast.worker.types.sets import Members
 
-Key = Any  # str from clients; in-process calls can use other types, such as bytes
 Due = tuple[int, str, Key]
 
 _HEAP_SPARE: Final = 64
@@ -139,7 +139,7 @@ class Store:
         self.scripts = ScriptCache()
         self.libraries = Libraries()  # for FCALL
         self.watched: dict[Key, Any] = {}  # the watches on each key; `Watches` keeps it
-        self.watches = Watches(self)
+        self.watches = Watches(self, self.watched)
         self.fields = FieldExpiry(self)
         self.has_expiring_fields = False  # until then, nothing needs to ask `fields`
         self._others: dict[int | str, Store] = {}  # the other databases, by number or name

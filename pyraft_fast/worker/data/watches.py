@@ -15,16 +15,13 @@ Each database has its own watches. A watch that spans several must be intact in 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
-from pyraft_fast.errors import StorageError, TryAgain
+from pyraft_fast.errors import StorageError
 from pyraft_fast.limits import WATCHES_BYTES_MAX
-from pyraft_fast.protocol.replies import Status
+from pyraft_fast.worker.data.interfaces import Database, Key
 from pyraft_fast.worker.types import ExpiringHash, LongList, RedisList, RedisSet, SortedSet, Stream
-
-if TYPE_CHECKING:
-    from pyraft_fast.worker.data.store import Context, Key, Store
-    from pyraft_fast.worker.words import Words
+from pyraft_fast.worker.words import Words
 
 LEVEL: Final = 2  # the agreement level that introduced watches
 # The names of entries at `agreement.SYSTEM_OFFSET`.
@@ -79,10 +76,10 @@ class Watches:
 
     __slots__ = ("_before", "_by_key", "_keys", "_size", "_store", "counts", "execute")
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Database, watched: dict[Key, Any]) -> None:
         self._store = store
         self._keys: dict[Watch, dict[Key, None]] = {}  # the oldest first
-        self._by_key: dict[Key, dict[Watch, None]] = store.watched
+        self._by_key: dict[Key, dict[Watch, None]] = watched
         self._before: dict[Key, Any] = {}  # the contents of containers when they were fetched
         self._size = 0
         # Whether the current command runs on every node.
@@ -206,29 +203,3 @@ class Watches:
             self._add(Watch(*watch), list(keys))
         except TypeError as error:
             raise StorageError(f"a watch in a snapshot is malformed: {error}") from error
-
-
-def do_watch(context: Context, words: Words) -> Status:
-    """Apply `WATCH name keys is_new [database]`; `is_new` refers to that database."""
-    _, name, keys, is_new, *databases = words
-    if context.store.level < LEVEL:
-        raise TryAgain("WATCH came into the log before all nodes knew it; try again")
-    for number in databases or (0,):
-        context.store.databases.enter(number).watches.add(Watch(*name), keys, is_new)
-    return Status("OK")
-
-
-def do_unwatch(context: Context, words: Words) -> None:
-    """Apply `UNWATCH names`."""
-    for store in context.store.databases.all():
-        for name in words[1]:
-            store.watches.end(Watch(*name))
-
-
-def do_exec(context: Context, words: Words) -> Any:
-    """Apply `EXEC name writes [database ...]`. Databases are listed unless only 0 is watched.
-
-    A write to a database other than 0 has its offset before its name.
-    """
-    execute: Any = context.store.watches.execute
-    return execute(context, words)

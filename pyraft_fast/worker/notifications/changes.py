@@ -7,17 +7,15 @@ it must fetch its handlers again.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from pyraft_fast._memory import Uses, Using
+from pyraft_fast.worker.data.interfaces import Key
 from pyraft_fast.worker.notifications.channels import Channels
 from pyraft_fast.worker.notifications.events import EXPIRED, GENERIC, HASH, Events
 from pyraft_fast.worker.spec import CommandSpec
 from pyraft_fast.worker.syntax import NO_KEYS, ONE_KEY
 from pyraft_fast.worker.words import Handler, Words
-
-if TYPE_CHECKING:
-    from pyraft_fast.worker.data.store import Key
 
 TICKS_PER_SECOND: Final = {"lru": 10.0, "lfu": 1 / 60}  # resolution of the access clock
 

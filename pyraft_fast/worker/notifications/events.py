@@ -12,19 +12,17 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from pyraft_fast.protocol.replies import NIL_ARRAY
 from pyraft_fast.settings import EVENTS
+from pyraft_fast.worker.data.interfaces import Database, Key
 from pyraft_fast.worker.effects import POPS
 from pyraft_fast.worker.notifications.channels import Channels
 from pyraft_fast.worker.spec import CommandSpec
 from pyraft_fast.worker.types import RedisSet, SortedSet, Stream
 from pyraft_fast.worker.waiting import Wait
 from pyraft_fast.worker.words import Handler, Words, raw
-
-if TYPE_CHECKING:
-    from pyraft_fast.worker.data.store import Key, Store
 
 logger = logging.getLogger(__name__)
 
@@ -45,7 +43,7 @@ class Look:
 
     __slots__ = ("before", "deadline", "kind", "spec", "store", "was", "words")
 
-    def __init__(self, spec: CommandSpec, store: Store, words: Words) -> None:
+    def __init__(self, spec: CommandSpec, store: Database, words: Words) -> None:
         data = store.data
         self.spec = spec
         self.kind = _KINDS.get(spec.group, GENERIC)
@@ -93,7 +91,7 @@ class Rule(NamedTuple):
     before: Callable[[Look], Any] | None = None
 
 
-def _lives(store: Store, key: Key) -> bool:
+def _lives(store: Database, key: Key) -> bool:
     deadline = dict.get(store.deadlines, key)
     return deadline is None or not store.is_due(deadline)
 
@@ -447,7 +445,7 @@ class Events:
 
         return run
 
-    def _tell_all(self, events: Iterator[Event], store: Store) -> None:
+    def _tell_all(self, events: Iterator[Event], store: Database) -> None:
         for kind, name, key, *other in events:
             self.tell(other[0] if other else store.number, kind, name, key)
 
