@@ -41,6 +41,7 @@ def groups(moving, monkeypatch):
     for group in moving:
         group.store.agree(Agreement(edits.LEVEL))
     moving[0].router.touched = edits.Editor()
+    moving[0].store.data.pack(-1)  # these values stand for large ones, which are never packed
     monkeypatch.setattr(chunks, "WHOLE_ITEMS_MAX", 50)
     monkeypatch.setattr(chunks, "SMALL_BYTES", 0)
     monkeypatch.setattr(edits, "PIECE_ITEMS", 30)
