@@ -339,3 +339,20 @@ def test_a_node_that_stops_refuses_more_than_a_batch_has_room_for(
         assert not stopping.is_alive()
         assert told[0].startswith("-CLUSTERDOWN") and told[1] is None
         assert {reply.split()[0] for reply in told[2:]} == {"-TRYAGAIN"}
+
+
+@pytest.mark.parametrize("write_at", [0, 20])
+def test_pipelined_transactions_that_only_read_obey_back_pressure(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, write_at: int
+) -> None:
+    """Reads in a batch are answered at once, so each command of a transaction counts as one."""
+    monkeypatch.setattr(bounds, "output_bytes_pause", 10_000)
+    monkeypatch.setattr(bounds, "output_bytes_max", 300_000)
+    value = "x" * 1000
+    parts = [["MULTI", *["GET big"] * 40, "EXEC"]] * 20
+    parts.insert(write_at, ["SET a 1"])
+    lines = [line for part in parts for line in part]
+    with running(tmp_path) as node, node.client() as client:
+        client.ask(f"SET big {value}")
+        node.in_loop(lambda: client.send(*lines))
+        assert [client.reply() for _ in lines].count([value] * 40) == 20

@@ -379,7 +379,7 @@ class Connection(Origin):
 
     def _may_write(self, row: Row, words: list[str]) -> bool:
         """Whether a write, and the reads queued before it, can join the open batch."""
-        if self.reads and len(self.reads) > self.front.proposer.rides_left(self):
+        if self.read_count and self.read_count > self.front.proposer.rides_left(self):
             return False
         return row.weigh is None or len(words) < row.weigh_least or self._has_room_for(row, words)
 
@@ -409,7 +409,7 @@ class Connection(Origin):
                 weight += self._weight(row, words)
         if not writes:
             return True
-        if len(self.reads) + len(commands) - writes > self.front.proposer.rides_left(self):
+        if self.read_count + len(commands) - writes > self.front.proposer.rides_left(self):
             return False
         if self.waiting:
             weight += self.due_bytes

@@ -236,7 +236,7 @@ class Transaction(Origin):
 
     def _as_one_read(self, command: Row) -> Row:
         together = Row("exec", self._run_reads, 1, UNLIMITED, {}, UNREPORTED)
-        together.read = True
+        together.read, together.read_count = True, len(self.commands)
         together.whole = command  # by default it is its own, and only a collection could free it
         return together
 

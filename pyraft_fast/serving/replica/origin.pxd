@@ -8,6 +8,7 @@ cdef object _append, _popleft
 cdef class Origin:
     cdef readonly Py_ssize_t waiting
     cdef readonly object reads
+    cdef readonly Py_ssize_t read_count
     cdef readonly Py_ssize_t idle_writes
     cdef readonly long long batch_serial
     cdef readonly Py_ssize_t rides
@@ -19,7 +20,7 @@ cdef class Origin:
 
     cpdef expect(self, Py_ssize_t count)
     cdef wrote(self, long long serial, Py_ssize_t count)
-    cdef rode(self)
+    cdef rode(self, Row row)
     cdef count_rides(self, Py_ssize_t count)
     cpdef queue_read(self, group, Row row, words)
     cpdef bint may_read(self) except -1

@@ -28,6 +28,7 @@ class Origin:
     def __init__(self) -> None:
         self.waiting = 0  # commands without an answer
         self.reads: Reads = NO_READS  # the newest of them, which wait for a round
+        self.read_count = 0  # the commands that `reads` stand for
         self.idle_writes = 0  # among `reads`
         self.batch_serial = -1  # of the batch that has its newest write
         self.rides = 0  # its reads in that batch
@@ -48,9 +49,9 @@ class Origin:
             self.rides = 0
         self.waiting += count
 
-    def rode(self) -> None:
+    def rode(self, row: Row) -> None:
         """A read went into the same batch."""
-        self.rides += 1
+        self.rides += row.read_count
         self.waiting += 1
 
     def count_rides(self, count: int) -> None:
@@ -62,6 +63,7 @@ class Origin:
         if self.reads is NO_READS:
             self.reads = deque()
         _append(self.reads, (group, row, words))
+        self.read_count += row.read_count
         self.idle_writes += row.write
         self.waiting += 1
 
@@ -72,13 +74,14 @@ class Origin:
     def pop_read(self, row: Row) -> None:
         """The oldest queued read runs now, and `take` follows."""
         _popleft(self.reads)
+        self.read_count -= row.read_count
         self.idle_writes -= row.write
 
     def withdraw_reads(self) -> Reads:
         """Remove and return the queued reads, as if they had not been sent yet."""
         reads, self.reads = self.reads, NO_READS
         self.waiting -= len(reads)
-        self.idle_writes = 0
+        self.read_count = self.idle_writes = 0
         return reads
 
     def take(self, value: Any, source: Any) -> None:

@@ -68,7 +68,7 @@ class ProposalSink(Protocol):
 class Shortcut(NamedTuple):
     """The way to consensus for other threads: `Slot.put`, and the call that wakes consensus.
 
-    Neither runs Python code, so no signal handler can interrupt a thread between the two.
+    Neither runs Python code, so no signal handler can interrupt the compiled `send_lent` half way.
     """
 
     put: Callable[[int, int, int, bytes], int]
@@ -153,7 +153,7 @@ class Proposer:
     def rides_left(self, origin: Origin) -> int:
         """How many more reads of `origin` may ride. Back-pressure cannot delay their answers."""
         taken = origin.rides if origin.batch_serial == self.serial else 0
-        return bounds.batch_reads_max - taken
+        return max(0, bounds.batch_reads_max - taken)  # a transaction may overshoot
 
     def may_ride(self, origin: Origin) -> bool:
         """Whether the next read of an origin goes along with its write in the open batch."""
@@ -162,7 +162,7 @@ class Proposer:
     def ride(self, origin: Origin, row: Row, words: list[Any]) -> None:
         """Let a read ride in the open batch, behind the write of its origin there."""
         self.open.ops.append(Ride(origin, row, words))
-        origin.rode()
+        origin.rode(row)
 
     def write_together(
         self, origin: Origin, sender: Origin, commands: list[tuple[Row, list[str]]]
@@ -216,7 +216,7 @@ class Proposer:
         while reads:
             group, row, words = reads[0]
             if row.write:
-                if len(origin.reads) > self.rides_left(origin):
+                if origin.read_count > self.rides_left(origin):
                     break  # retried once the client has read the earlier answers
                 batch = self.open
                 try:

@@ -7,6 +7,7 @@ cdef class Row(Signature):
     cdef public dict failures
     cdef public Tally tally
     cdef public long long offset
+    cdef public Py_ssize_t read_count
     cdef public bint connection
     cdef public bint at_once
     cdef public bint is_built_in

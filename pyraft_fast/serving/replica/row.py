@@ -51,6 +51,7 @@ class Row(Signature):
         self.tally = tally or Tally()  # `Rows` shares it among rows of the same name
         self.offset = 0
         self.connection = self.at_once = False
+        self.read_count = 1  # a transaction that runs as one read counts as all its commands
         self.is_built_in = False  # set for the log: it runs none of the program's code
         self.idle: Callable[[Any, Any], Any] | None = None
         self.idle_if: Callable[[Any], bool] | None = None  # which calls may be idle, if not all
