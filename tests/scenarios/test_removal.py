@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from tests.core.invariants import Broken
 from tests.scenarios.load import Load
+from tests.simulator.bugs import named
 from tests.simulator.cluster import Cluster, Node
 
 REMOVED = "this node was removed from the cluster"
@@ -113,6 +115,12 @@ def test_a_silent_member_stays_while_nothing_replaces_it() -> None:
         cluster.kill(cluster.follower())
         cluster.run(6)
         assert cluster.leader().voters == ["1", "2", "3"]
+
+
+@pytest.mark.long
+def test_the_simulator_catches_a_removal_without_a_replacement() -> None:
+    with pytest.raises(Broken, match="a removal leaves"), named("replaced-while-thin").apply():
+        test_a_silent_member_stays_while_nothing_replaces_it()
 
 
 def test_a_removal_that_would_lose_the_majority_is_refused(cluster: Cluster) -> None:

@@ -519,7 +519,7 @@ MEMBERSHIP: Final[list[Bug]] = [
         "a silent member is removed though those who are left could lose nobody",
         ("core.replacement:due", "answering > left // 2 + 1", "answering > left // 2"),
         ("core.replacement:due", "left >= VOTERS_MIN", "left > 0"),
-        seeds=40,
+        seeds=300,
     ),
     bug(
         "truncated-membership-stays",
