@@ -47,14 +47,20 @@ class FrameType(IntEnum):
 
 
 class Challenge(Struct):
+    """A random number that the other node must sign."""
+
     nonce: Annotated[bytes, Meta(max_length=NONCE_BYTES)]
 
 
 class Prove(Challenge):
+    """The caller's challenge, which opens the handshake."""
+
     version: Unsigned
 
 
 class Proof(Struct):
+    """Shows that its sender knows the cluster's secret."""
+
     cluster: Unsigned
     nid: Name
     to: Name
@@ -69,6 +75,8 @@ class Refusal(Struct, frozen=True):
 
 
 class Request(Struct):
+    """A one-shot request, such as a probe or a join."""
+
     version: Unsigned
     op: Word
     args: dict[str, object]
@@ -84,6 +92,8 @@ class Response(Struct):
 
 
 class Invitation(Struct):
+    """Tells a node without files where it can join."""
+
     addr: Name
 
 
@@ -94,10 +104,14 @@ class ControlArgs(Struct):
 
 
 class TransferArgs(ControlArgs):
+    """The node that is to take over the leadership."""
+
     nid: Name
 
 
 class JoinArgs(ControlArgs):
+    """The node that wants to join."""
+
     nid: Name
     addr: Name
     incarnation: Incarnation
@@ -106,6 +120,8 @@ class JoinArgs(ControlArgs):
 
 
 class ChangeArgs(ControlArgs):
+    """A membership change."""
+
     op: Word
     nid: Name
     addr: Name
@@ -113,6 +129,8 @@ class ChangeArgs(ControlArgs):
 
 
 class Forward(Struct):
+    """The header of a batch that a follower passes to the leader."""
+
     origin: Incarnation
     start: Annotated[int, Meta(ge=0, lt=2**40)]
     batch: Annotated[int, Meta(ge=0, lt=2**48)]
@@ -121,10 +139,14 @@ class Forward(Struct):
 
 
 class SnapshotWanted(Struct):
+    """Asks for a snapshot that includes `index`."""
+
     index: Unsigned
 
 
 class SnapshotChunk(Struct):
+    """The header of a piece of a snapshot."""
+
     index: Unsigned
     term: Unsigned
     offset: Offset
@@ -132,6 +154,8 @@ class SnapshotChunk(Struct):
 
 
 class SnapshotAck(Struct):
+    """How much of a snapshot has arrived."""
+
     index: Unsigned
     term: Unsigned
     offset: Offset
@@ -140,4 +164,6 @@ class SnapshotAck(Struct):
 
 
 class Digests(Struct):
+    """A note from one serving process to another."""
+
     note: Annotated[bytes, Meta(max_length=DIGESTS_BYTES_MAX)]

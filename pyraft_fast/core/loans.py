@@ -17,8 +17,8 @@ committed anywhere during the loan is in the holder's log. These rules make it s
    much. This covers earlier commits, and acknowledgements of entries that the holder has lost.
 3. The holder's loan ends first. It counts from when it asked, and leaves out a third for clock
    drift. It accepts only loans with its current id, which is new after a restart and a return.
-4. No other leader is elected during a loan, because the loan ends with the leader's lease. A lease
-   can be dropped at once and a loan cannot, so each way to end a lease early needs a rule:
+4. No other leader is elected during a loan, because the loan ends within the leader's lease. A
+   lease can be dropped at once and a loan cannot, so each early end of a lease needs a rule:
    - A transfer recalls the loans. The successor is prompted when they are returned or over.
    - So does a membership change, which is not committed until then. The promises of the old
      majority are enough for one change, but not for two.
@@ -33,7 +33,8 @@ committed anywhere during the loan is in the holder's log. These rules make it s
 A holder that does not meet these conditions asks the leader, as a follower without a loan does.
 
 Writes wait for holders, so the leader lends only to voters that keep up with its log. A holder that
-dies delays writes once, until its loan ends. One that stops reading stops asking.
+dies delays writes once, until its loan ends. One that is too slow then gets no loan for a while,
+and one that stops reading stops asking.
 """
 
 from __future__ import annotations
@@ -45,6 +46,8 @@ from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.progress import REPLICATE, Progress
 
 WANTED_TICKS: Final = 200  # how long a follower asks for loans after a read reached the core
+LOAN_MS_MAX: Final = 500  # a long election timeout must not let a dead holder time out a write
+LAGGARD_TICKS: Final = 500  # how long a holder that has kept writes waiting gets no loan
 
 
 class Loan(NamedTuple):
@@ -83,6 +86,7 @@ class Lender:
         `raft.steady_ms` must have been read after the requests arrived.
         """
         requests, self.requests = self.requests, {}
+        until_ms = min(until_ms, raft.steady_ms + LOAN_MS_MAX)
         length_ms = until_ms - raft.steady_ms - 1  # the clock is rounded down
         if length_ms <= 0 or _must_recall(raft):
             return
@@ -142,6 +146,9 @@ class Lender:
     def expire(self, raft: BaseState) -> bool:
         """Forget the loans that have ended. Returns whether there were any."""
         count = len(self.loans)
+        for ended in self.loans:
+            if ended.until_ms <= raft.steady_ms and ended.peer.match < self._due:
+                ended.peer.next_loan_tick = raft.ticks + LAGGARD_TICKS
         self.loans = [loan for loan in self.loans if raft.steady_ms < loan.until_ms]
         return len(self.loans) < count
 

@@ -185,6 +185,30 @@ def test_a_holder_with_a_stuck_disk_loses_its_loan(cluster: Cluster) -> None:
     assert writer.send("set", "k", "newer").seconds < WRITE_SECONDS
 
 
+def test_a_slow_holder_delays_one_write_and_not_every_one(cluster: Cluster) -> None:
+    node, writer = cluster.follower(), cluster.client()
+    reader = holding(cluster, node)
+    delays = []
+    for number in range(4):
+        appends = intercept(node, MessageKind.APPEND)
+        delays.append(writer.send("set", "k", number).seconds)
+        del node.raft.step
+        node.raft.step(appends[0])
+        assert reader.call("get", "k") == str(number)
+        cluster.run(0.5)
+    assert delays[0] > WRITE_SECONDS > max(delays[1:])
+    cluster.run(4)
+    holding(cluster, node)
+
+
+def test_a_long_election_timeout_does_not_make_loans_long() -> None:
+    with Cluster(reads="lease", election_ms=(4000, 8000)) as cluster:
+        node, writer = cluster.follower(), cluster.client()
+        holding(cluster, node)
+        cluster.cut(node)
+        assert WRITE_SECONDS < writer.send("set", "k", "new").seconds <= 0.5 + TICK_SECONDS
+
+
 def test_a_transfer_takes_the_loans_back_at_once(cluster: Cluster) -> None:
     successor, other = cluster.followers()
     readers = [holding(cluster, node) for node in (successor, other)]
